@@ -176,6 +176,23 @@ impl ClusterView {
         self.owners(vnode).iter().any(|owner| Some(*owner) == self.my_index)
     }
 
+    /// The owner that leads the atomic operations of `vnode`: the first that lives and is not slow.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn leader(&self, vnode: Vnode) -> Option<u16> {
+        let mut living = self.owners(vnode).iter().copied().filter(|owner| self.member(*owner).live);
+        living.clone().find(|owner| !self.is_slow(*owner)).or_else(|| living.next())
+    }
+
+    /// Whether any user, database or namespace edits at ONE.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn has_edits_at_one(&self) -> bool {
+        self.record().is_some_and(|record| record.settings().has_edits_at_one())
+    }
+
     /// The owners of a vnode besides this node, in preference order.
     pub fn co_owners(&self, vnode: Vnode) -> impl Iterator<Item = u16> {
         self.owners(vnode).iter().copied().filter(|owner| Some(*owner) != self.my_index)

@@ -74,6 +74,7 @@ pub mod frontend;
 pub mod fuzzing;
 pub mod hot_keys;
 mod info;
+mod leadership;
 pub mod limits;
 pub mod listen;
 mod lobby;

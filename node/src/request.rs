@@ -1,6 +1,6 @@
 //! Pure: the options and errors of a request. The coordinator and `operations` share them.
 
-use shoal_proto::types::{Consistency, Seen, Tag};
+use shoal_proto::types::{Consistency, EditLevels, Seen, Tag, WriterId};
 use std::time::Duration;
 
 /// What a request may choose; the rest comes from the node's configuration.
@@ -14,6 +14,52 @@ pub struct RequestOptions {
     pub tag: Option<Tag>,
     /// What the caller's session knows of the key: a read returns no less, a write becomes larger.
     pub session: Seen,
+}
+
+/// The fields of [`RequestOptions`] are released, so a user's levels of edits and misses travel in the place of a client's tag. They
+/// take the last ticks there are, under the writer id that nobody has.
+const FIRST_LEVELS_TICK: u64 = (u64::MAX >> WriterId::BITS) - 0xf;
+
+impl RequestOptions {
+    /// The tag that the client has made.
+    #[inline]
+    pub(crate) fn clients_tag(&self) -> Option<Tag> {
+        self.tag.filter(|_| self.levels_code().is_none())
+    }
+
+    /// The levels of edits and misses that it has beside those of its key.
+    #[inline]
+    pub(crate) fn edit_levels(&self) -> EditLevels {
+        let level = |code: u64| EditLevels::CHOICES.get(code as usize).copied().flatten();
+        self.levels_code()
+            .map(|code| EditLevels { edit: level(code / 4), miss: level(code % 4) })
+            .unwrap_or_default()
+    }
+
+    /// Adds such `levels`, where it has no stronger ones. A write under a client's tag has only those of its key.
+    #[inline]
+    pub(crate) fn with_edit_levels(self, levels: EditLevels) -> Self {
+        if levels == EditLevels::default() || self.clients_tag().is_some() {
+            return self;
+        }
+        let EditLevels { edit, miss } = levels.strongest(self.edit_levels());
+        let code = |level| EditLevels::CHOICES.iter().position(|it| *it == level).unwrap_or(0) as u64;
+        Self {
+            tag: Tag::from_bits((FIRST_LEVELS_TICK + 4 * code(edit) + code(miss)) << WriterId::BITS),
+            ..self
+        }
+    }
+
+    /// Gives its edit the level ONE if it `is_at_one`, and else QUORUM.
+    pub(crate) fn editing_at_one(self, is_at_one: bool) -> Self {
+        let edit = Some(if is_at_one { Consistency::One } else { Consistency::Quorum });
+        self.with_edit_levels(EditLevels { edit, miss: None })
+    }
+
+    #[inline]
+    fn levels_code(&self) -> Option<u64> {
+        self.tag.filter(|tag| tag.writer().get() == 0)?.ticks().checked_sub(FIRST_LEVELS_TICK)
+    }
 }
 
 /// Why a request could not be answered.

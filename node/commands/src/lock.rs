@@ -95,7 +95,8 @@ fn lease(workspace: &Workspace<'_>, token: u64, ttl_ms: &[u8]) -> Result<Item, P
     Ok(Item { value: Value::new(format!("{PREFIX}{token}"))?, expires_at })
 }
 
-fn holder(workspace: &Workspace<'_>, key: &[u8]) -> Result<Option<u64>, ProgramError> {
+fn holder(workspace: &mut Workspace<'_>, key: &[u8]) -> Result<Option<u64>, ProgramError> {
+    workspace.require_quorum();
     let read = |item: &Item| token(item.value.as_bytes().strip_prefix(PREFIX.as_bytes())?).ok();
     workspace.get(key)?.map(|item| read(item).ok_or(ProgramError::NotA("lock"))).transpose()
 }

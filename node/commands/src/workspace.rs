@@ -62,6 +62,7 @@ pub struct Workspace<'a> {
     now: UnixMillis,
     ballot: Tag,
     ends_round: bool,
+    needs_quorum: bool,
     /// The steps that scripts have taken. Those of one transaction share a limit.
     pub script_steps: usize,
     /// Of them, those that stand for compiling a known script, and have taken no time.
@@ -114,6 +115,7 @@ impl<'a> Workspace<'a> {
             now,
             ballot,
             ends_round: false,
+            needs_quorum: false,
             script_steps: 0,
             spared_steps: 0,
             time_limit: None,
@@ -143,6 +145,19 @@ impl<'a> Workspace<'a> {
     pub fn ballot(&self) -> Tag {
         self.need_round();
         self.ballot
+    }
+
+    /// Makes the operation take a quorum, whatever the level of edits is.
+    pub(crate) fn require_quorum(&mut self) {
+        self.need_round();
+        self.needs_quorum = true;
+    }
+
+    /// Whether the program has used a lock, which a leader must not decide alone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_quorum(&self) -> bool {
+        self.needs_quorum
     }
 
     /// The value of a key, of any type.

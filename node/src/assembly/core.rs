@@ -12,6 +12,7 @@ use crate::{
     coordinator::{Coordinator, CoordinatorConfig, Hints},
     cores::Cores,
     failover::Failover,
+    leadership::Leadership,
     limits,
     metrics::Metrics,
     rebuild::{Rebuild, RebuildConfig},
@@ -173,8 +174,14 @@ impl Core {
         let handovers =
             Handovers::new(editor.clone(), cluster.clone(), replicas.clone(), config.rebuild_patience);
         let rebuild_config = RebuildConfig { patience: config.rebuild_patience, on_loss: config.on_loss };
-        let rebuild = Rebuild::new(cluster.clone(), replicas.clone(), metrics.clone(), rebuild_config)
-            .checking_snapshot(self.previous_start, self.incarnation);
+        let new_rebuild = || Rebuild::new(cluster.clone(), replicas.clone(), metrics.clone(), rebuild_config);
+        let leader = coordinator.clone();
+        let leadership = Leadership::new(
+            replicas.clone(),
+            new_rebuild(),
+            Box::new(move |view| leader.ballot_writer(view)),
+        );
+        let rebuild = new_rebuild().checking_snapshot(self.previous_start, self.incarnation);
         let anti_entropy = AntiEntropy::new(
             cluster.clone(),
             replicas.clone(),
@@ -193,6 +200,7 @@ impl Core {
             Worker::new("timekeeper", timekeeper.clone().run(shutdown.clone())),
             Worker::new("rebuild", rebuild.run(shutdown.clone())).with_backlog(local, unready_vnodes),
             Worker::new("handover", handovers.run(shutdown.clone())).with_backlog(cluster, changing_vnodes),
+            Worker::new("leadership", leadership.run(shutdown.clone())),
             Worker::new("absences", absences.run(shutdown.clone())),
             Worker::new("anti-entropy", anti_entropy.run(shutdown.clone())),
             Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))

@@ -178,6 +178,18 @@ impl RunningNode {
         }
     }
 
+    /// Edits in place no longer, and waits until the other owners have the last results.
+    async fn resign(&self) {
+        if self.core.cluster.view().has_edits_at_one() {
+            self.core.replicas.local.vnodes.begin_stop();
+            // Meanwhile the leases are given back, and the coordinators learn to send only edits that they can repeat.
+            tokio::time::sleep(2 * crate::leadership::RENEWAL).await;
+            if let Some(answered) = self.core.coordinator.await_writes() {
+                answered.await;
+            }
+        }
+    }
+
     /// Stops: clients are told where to go, frontends close, requests in progress are answered, stalled clients are cut off, hints
     /// are handed over, workers end, gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
@@ -186,6 +198,7 @@ impl RunningNode {
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);
         let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();
+        self.resign().await;
         self.core.coordinator.send_gathered();
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.

@@ -27,7 +27,7 @@ use crate::quota::Quotas;
 use arc_swap::ArcSwap;
 use log::AclLog;
 use shoal_commands::table::Command;
-use shoal_proto::types::{ClusterConfig, LevelsOf, NamespaceLevels};
+use shoal_proto::types::{ClusterConfig, EditLevels, EditLevelsOf, LevelsOf, NamespaceLevels};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -46,7 +46,7 @@ pub struct Auth {
     /// The cluster's users, by name.
     users: ArcSwap<BTreeMap<String, Arc<User>>>,
     /// The default levels of users, wherever these are defined.
-    levels: ArcSwap<BTreeMap<String, NamespaceLevels>>,
+    levels: ArcSwap<BTreeMap<String, (NamespaceLevels, EditLevels)>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) log: AclLog,
     /// How often credentials, users or quotas were replaced, so that an identity costs one comparison while they were not.
@@ -62,7 +62,7 @@ pub struct Identity {
     user: Option<Arc<User>>,
     is_restricted: bool,
     is_unchecked: bool,
-    levels: Option<NamespaceLevels>,
+    levels: Option<(NamespaceLevels, EditLevels)>,
     /// What [`Auth::replaced`] was when that was found.
     as_of: u64,
 }
@@ -95,7 +95,13 @@ impl Identity {
     /// Its default levels.
     #[inline]
     pub(crate) fn levels(&self) -> Option<NamespaceLevels> {
-        self.levels
+        self.levels.map(|(levels, _)| levels)
+    }
+
+    /// Its default levels of edits and misses.
+    #[inline]
+    pub(crate) fn edit_levels(&self) -> EditLevels {
+        self.levels.map(|(_, levels)| levels).unwrap_or_default()
     }
 
     /// Whether its requests run as they come: it is unchecked, and has no levels.
@@ -141,9 +147,18 @@ impl Auth {
         let users =
             config.users.iter().map(|(name, rules)| (name.clone(), Arc::new(User::from_rules(rules))));
         self.users.store(Arc::new(users.collect()));
-        let of_user =
-            |(holder, levels)| if let LevelsOf::User(name) = holder { Some((name, levels)) } else { None };
-        self.levels.store(Arc::new(LevelsOf::all(config).filter_map(of_user).collect()));
+        let mut of_users = BTreeMap::<_, (NamespaceLevels, EditLevels)>::new();
+        for (holder, levels) in LevelsOf::all(config) {
+            if let LevelsOf::User(name) = holder {
+                of_users.entry(name).or_default().0 = levels;
+            }
+        }
+        for (holder, levels) in EditLevelsOf::all(config) {
+            if let EditLevelsOf::User(name) = holder {
+                of_users.entry(name).or_default().1 = levels;
+            }
+        }
+        self.levels.store(Arc::new(of_users));
         self.quotas.replace(&config.quotas);
         self.replaced.fetch_add(1, Ordering::AcqRel);
     }

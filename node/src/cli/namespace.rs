@@ -1,11 +1,18 @@
 //! `shoal namespace`.
 
-use super::{config, key_commands::Target, output, remote::Remote, settings};
+use super::{
+    config,
+    key_commands::Target,
+    level::{self, Levels},
+    output,
+    remote::Remote,
+    settings,
+};
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use shoal_client::{Client, ClientError, Consistency, Namespace, NamespaceLevels, NamespaceSet};
+use shoal_client::{Consistency, Namespace, NamespaceLevels, NamespaceSet, Setting};
 use shoal_node::store::Codec;
-use shoal_proto::types::COMPRESSION_OF_NAMESPACE;
+use shoal_proto::types::{COMPRESSION_OF_NAMESPACE, EditLevels, EditLevelsOf};
 use std::{collections::BTreeMap, process::ExitCode};
 
 /// `shoal namespace`.
@@ -29,28 +36,14 @@ enum Action {
 struct Set {
     /// The key prefix; an empty one means every key
     prefix: String,
+    // A level that is not given is left to a shorter prefix, else to each node's settings. Levels and compression are set apart.
     #[command(flatten)]
-    options: Options,
+    levels: Levels,
+    /// Codec of cold strings, in the place of the setting compression
+    #[arg(long, group = "levels", value_name = "off|lz4|zstd", value_parser = settings::read::<Codec>)]
+    compression: Option<Codec>,
     #[command(flatten)]
     target: Target,
-}
-
-/// A level that is not given is left to a shorter prefix, else to each node's settings. Levels and compression are set apart.
-#[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
-struct Options {
-    /// Level of reads
-    #[arg(long, value_name = "LEVEL")]
-    read: Option<Consistency>,
-    /// Level of writes and of changes of expiry
-    #[arg(long, value_name = "LEVEL")]
-    write: Option<Consistency>,
-    /// Level of deletes
-    #[arg(long, value_name = "LEVEL")]
-    delete: Option<Consistency>,
-    /// Codec of cold strings, in the place of the setting compression
-    #[arg(long, value_name = "off|lz4|zstd", value_parser = settings::read::<Codec>)]
-    compression: Option<Codec>,
 }
 
 #[derive(Debug, Args)]
@@ -85,18 +78,21 @@ pub(super) struct ValueInfo {
     flush_tag: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     compression: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edit: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    miss: Option<&'static str>,
 }
 
 impl NamespaceCommand {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::Set(Set { prefix, options: Options { read, write, delete, compression }, target }) => {
-                let (remote, levels) =
-                    (Remote::connect(&target, None).await?, NamespaceLevels { read, write, delete });
+            Action::Set(Set { prefix, levels, compression, target }) => {
+                let (remote, levels) = (Remote::connect(&target, None).await?, levels.chosen());
                 if let Some(codec) = compression {
                     let changed =
                         remote.client().set_setting(&codec_setting(&prefix), Some(codec.name())).await?;
-                    if levels == NamespaceLevels::default() {
+                    if levels == Default::default() {
                         return config::report(&target, changed).map(|()| ExitCode::SUCCESS);
                     }
                 }
@@ -104,14 +100,19 @@ impl NamespaceCommand {
             }
             Action::Rm(Rm { prefix, target }) => {
                 let remote = Remote::connect(&target, None).await?;
-                if codecs(remote.client()).await?.contains_key(&prefix) {
+                if level::all_settings(remote.client())
+                    .await?
+                    .iter()
+                    .any(|it| it.name == codec_setting(&prefix))
+                {
                     remote.client().set_setting(&codec_setting(&prefix), None).await?;
                 }
-                set_levels(&remote, &target, &prefix, NamespaceLevels::default()).await?;
+                set_levels(&remote, &target, &prefix, Default::default()).await?;
             }
             Action::List(List { target }) => {
                 let remote = Remote::connect(&target, None).await?;
-                let shown = describe(&remote.status().await?.namespaces, codecs(remote.client()).await?);
+                let shown =
+                    describe(&remote.status().await?.namespaces, level::all_settings(remote.client()).await?);
                 if target.json { output::json(&shown)? } else { print(&shown)? }
             }
         }
@@ -123,9 +124,12 @@ async fn set_levels(
     remote: &Remote,
     target: &Target,
     prefix: &str,
-    levels: NamespaceLevels,
+    (levels, of_edits): (NamespaceLevels, EditLevels),
 ) -> anyhow::Result<()> {
-    let NamespaceSet { epoch, adopted, members } = remote.set_namespace(prefix.as_bytes(), levels).await?;
+    let (holder, set) =
+        (EditLevelsOf::Namespace(prefix.into()), remote.set_namespace(prefix.as_bytes(), levels));
+    let NamespaceSet { epoch, adopted, members } =
+        level::with_edit_levels(remote.client(), &holder, of_edits, set).await?;
     if target.json {
         return output::json(&Report { epoch, adopted, members });
     }
@@ -136,25 +140,27 @@ fn codec_setting(prefix: &str) -> String {
     [COMPRESSION_OF_NAMESPACE, prefix].concat()
 }
 
-/// The codecs of namespaces, by prefix.
-pub(super) async fn codecs(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
-    let settings = match client.configuration(None).await {
-        // The first release has no settings of the cluster.
-        Err(ClientError::Protocol(_)) => Vec::new(),
-        configuration => configuration?.settings,
-    };
-    let codec =
-        |it: shoal_client::Setting| Some((it.name.strip_prefix(COMPRESSION_OF_NAMESPACE)?.into(), it.value));
-    Ok(settings.into_iter().filter_map(codec).collect())
-}
-
 /// All prefixes that have levels, a flush or a codec, in order.
-pub(super) fn describe(namespaces: &[Namespace], codecs: BTreeMap<String, String>) -> Vec<ValueInfo> {
+pub(super) fn describe(namespaces: &[Namespace], settings: Vec<Setting>) -> Vec<ValueInfo> {
     let mut shown: BTreeMap<_, _> =
         namespaces.iter().map(|it| (it.prefix.clone(), ValueInfo::from(it))).collect();
-    for (prefix, codec) in codecs {
+    for Setting { name, value, .. } in settings {
+        let (prefix, levels) =
+            match (name.strip_prefix(COMPRESSION_OF_NAMESPACE), EditLevelsOf::of_setting(&name)) {
+                (Some(prefix), _) => (prefix.to_owned(), None),
+                (_, Some(EditLevelsOf::Namespace(prefix))) => {
+                    (prefix, Some(EditLevels::from_text(&value).unwrap_or_default()))
+                }
+                _ => continue,
+            };
         let bare = Namespace { prefix: prefix.into(), ..Namespace::default() };
-        shown.entry(bare.prefix.clone()).or_insert_with(|| (&bare).into()).compression = Some(codec);
+        let it = shown.entry(bare.prefix.clone()).or_insert_with(|| (&bare).into());
+        match levels {
+            Some(levels) => {
+                [it.edit, it.miss] = [levels.edit, levels.miss].map(|level| level.map(Consistency::name))
+            }
+            None => it.compression = Some(value),
+        }
     }
     shown.into_values().collect()
 }
@@ -164,11 +170,16 @@ pub(super) fn print(shown: &[ValueInfo]) -> anyhow::Result<()> {
     if shown.is_empty() {
         return Ok(());
     }
-    let has_codecs = shown.iter().any(|it| it.compression.is_some());
-    let headings = ["namespace", "read", "write", "delete", "flushed", "compression"];
-    let codec = |it: &ValueInfo| has_codecs.then(|| it.compression.clone().unwrap_or_else(|| "-".into()));
-    let rows = shown.iter().map(|it| it.row().into_iter().chain(codec(it)).collect());
-    output::table(&headings[..headings.len() - usize::from(!has_codecs)], &Vec::from_iter(rows))
+    let mut headings = vec!["namespace", "read", "write", "delete", "flushed"];
+    let mut rows = Vec::from_iter(shown.iter().map(ValueInfo::row));
+    for (place, heading) in ["compression", "edit", "miss"].into_iter().enumerate() {
+        let cells = shown.iter().map(|it| [it.compression.as_deref(), it.edit, it.miss][place]);
+        if cells.clone().any(|cell| cell.is_some()) {
+            headings.push(heading);
+            rows.iter_mut().zip(cells).for_each(|(row, cell)| row.push(cell.unwrap_or("-").into()));
+        }
+    }
+    output::table(&headings, &rows)
 }
 
 impl From<&Namespace> for ValueInfo {
@@ -181,6 +192,8 @@ impl From<&Namespace> for ValueInfo {
             delete: name(namespace.levels.delete),
             flush_tag: namespace.flush_tag,
             compression: None,
+            edit: None,
+            miss: None,
         }
     }
 }

@@ -127,7 +127,8 @@ impl Status {
         let (status, activity) = remote.status_and_activity().await?;
         let single_slot_databases = database::list(&remote).await?;
         let client = remote.client();
-        let (tiers, codecs) = (tiers::describe(client.tiers().await?), namespace::codecs(client).await?);
+        let (tiers, settings) =
+            (tiers::describe(client.tiers().await?), super::level::all_settings(client).await?);
         let keys_without_quorum_ratio = diagnosis::keys_without_quorum(client, &activity).await?;
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
@@ -141,7 +142,7 @@ impl Status {
             regions,
             single_slot_databases,
             tiers,
-            namespaces: namespace::describe(&status.namespaces, codecs),
+            namespaces: namespace::describe(&status.namespaces, settings),
             ..Cluster::from(&status)
         };
         if self.target.json {

@@ -20,6 +20,18 @@ pub(crate) struct Confirmation<'a> {
 }
 
 impl Coordinator {
+    /// Waits a little until the owners have the edits at ONE that this node has just forwarded. A listing asks no leaders.
+    pub(crate) async fn await_forwarded_edits(&self) {
+        let patience = self.config.read_patience;
+        if self.now() < self.replicas.local.vnodes.lag.noted().saturating_add(patience) {
+            let _ = tokio::time::timeout(
+                patience,
+                Confirmation { coordinator: self }.holders(&self.cluster.view()),
+            )
+            .await;
+        }
+    }
+
     pub(super) fn confirmation_timeout(&self) -> Duration {
         order_timeout(self.timeout(&RequestOptions::default()))
     }

@@ -17,7 +17,7 @@ use super::{
 };
 use shoal_commands::touch;
 use shoal_peer::batch::Touch;
-use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Value, Version};
+use shoal_proto::types::{Consistency, Key, Output, Program, Tag, UnixMillis, Value, Version};
 use std::{ops::RangeInclusive, sync::Arc};
 use tokio::time::Instant;
 
@@ -42,6 +42,17 @@ impl Expire {
     /// To remove an expiry has a condition only for the sake of its answer.
     pub(super) fn is_conditional(&self) -> bool {
         self.condition.is_some() && self.expiry != Expiry::Never
+    }
+
+    /// The change as an atomic operation on `key`, whose expiry was `held`.
+    pub(super) fn program(&self, key: Key, held: Option<UnixMillis>, now: UnixMillis) -> Arc<Program> {
+        let wanted = if self.expiry == Expiry::Keep { held } else { expires_at(self.expiry, None, || now) };
+        Arc::new(touch::program(
+            key,
+            wanted,
+            replaceable(self.condition.unwrap_or_default(), wanted),
+            self.reads,
+        ))
     }
 
     /// Decides on what a read has `found`. `has_unasked` says that it needs a quorum, and that further owners may hold a value.
@@ -83,26 +94,30 @@ impl Coordinator {
     pub(super) async fn expire_atomically(
         &self,
         key: Key,
-        Expire { expiry, condition, reads }: Expire,
+        expire: Expire,
         read: Outcome,
         (options, deadline): (&RequestOptions, Instant),
     ) -> Result<(Written, Option<Value>), CoordinatorError> {
-        let wanted = if expiry == Expiry::Keep { read.expires_at } else { self.expires_at(expiry, None) };
-        let replaceable = replaceable(condition.unwrap_or_default(), wanted);
-        let program = Arc::new(touch::program(key, wanted, replaceable, reads));
-        let performed =
-            self.perform_by(program.clone(), None, super::atomic::Deadline::of(options, deadline)).await;
+        let program = expire.program(key, read.expires_at, self.now());
+        let performed = self
+            .perform_by(program.clone(), None, super::atomic::Conditions::of(options, deadline, false))
+            .await;
         let output = self.counted(Consistency::Quorum, performed)?;
         let mut read = Outcome { reached: Consistency::Quorum, ..read };
         if let Some(reached) = self.await_level(&program, options) {
             read = Outcome { tag: read.tag, ..reached.await };
         }
+        Ok(self.touched(output, read))
+    }
+
+    /// What the `output` of [`Expire::program`] means after a `read`.
+    pub(super) fn touched(&self, output: Output, read: Outcome) -> (Written, Option<Value>) {
         let (existed, expires_at, value, revision) = match touch::Touched::of(output) {
             Some(it) => (it.is_changed, it.expires_at, Some(it.value), it.revision),
             None => (false, None, None, None),
         };
         let outcome = Outcome { expires_at, revision, ttl: self.ttl(expires_at), ..read };
-        Ok((Written { outcome, existed }, value))
+        (Written { outcome, existed }, value)
     }
 }
 

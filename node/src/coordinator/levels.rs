@@ -3,7 +3,7 @@
 use super::{Coordinator, RequestOptions};
 use crate::metrics::Operation;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Consistency, Key, NamespaceLevels};
+use shoal_proto::types::{Consistency, EditLevels, Key, NamespaceLevels, Program};
 
 impl Coordinator {
     /// The level that is chosen for a request on `key`: by itself, or else by the key's namespace or database.
@@ -39,6 +39,18 @@ impl Coordinator {
         })
     }
 
+    /// Whether `program` needs no quorum.
+    #[inline]
+    pub(crate) fn is_at_one(&self, program: &Program, options: &RequestOptions) -> bool {
+        is_at_one(&self.cluster.glance(), program, options)
+    }
+
+    /// Whether an edit of `key` needs no quorum.
+    #[inline]
+    pub(crate) fn edits_at_one(&self, key: &[u8], options: &RequestOptions) -> bool {
+        edits_at_one(&self.cluster.glance(), key, options)
+    }
+
     /// Whether fewer owners than a quorum acknowledge a write of `key` with these options.
     #[inline]
     pub(super) fn writes_to_minority(
@@ -71,6 +83,39 @@ impl Coordinator {
         }
         strongest.filter(|_| is_raised).map(|(.., level)| level)
     }
+}
+
+/// The stronger of the levels of edits and misses that `key` and the user of a request have.
+#[inline]
+pub(super) fn of_edits(view: &ClusterView, key: &[u8], options: &RequestOptions) -> EditLevels {
+    view.record()
+        .map(|it| it.settings().edit_levels_of(key))
+        .unwrap_or_default()
+        .strongest(options.edit_levels())
+}
+
+/// Whether the leader of `key` edits it alone. Its copy is then the newest, and it has to see each write before the next edit.
+#[inline]
+pub(super) fn is_led(view: &ClusterView, key: &[u8], options: &RequestOptions) -> bool {
+    view.has_edits_at_one() && of_edits(view, key, options).edit == Some(Consistency::One)
+}
+
+/// Whether an edit of `key` needs no quorum. A request can name a stronger level than the default one, but no weaker.
+#[inline]
+pub(super) fn edits_at_one(view: &ClusterView, key: &[u8], options: &RequestOptions) -> bool {
+    is_led(view, key, options) && matches!(options.consistency, None | Some(Consistency::One))
+}
+
+/// Whether all keys of `program` are edited at ONE.
+#[inline]
+pub(super) fn is_at_one(view: &ClusterView, program: &Program, options: &RequestOptions) -> bool {
+    !program.keys.is_empty() && program.keys.iter().all(|it| edits_at_one(view, it.key.as_bytes(), options))
+}
+
+/// Whether a read of `key` at ONE believes the first owner that misses it.
+#[inline]
+pub(super) fn misses_at_one(view: &ClusterView, key: &[u8], options: &RequestOptions) -> bool {
+    of_edits(view, key, options).miss == Some(Consistency::One)
 }
 
 /// The level that the namespace or else the database of `key` sets.

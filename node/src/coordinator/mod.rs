@@ -112,6 +112,7 @@ pub struct Coordinator {
     config: CoordinatorConfig,
     samples: Samples,
     edited: EditedSlots,
+    stopping_leader: quorum::StoppingLeader,
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: ThreadCounter,
@@ -153,7 +154,13 @@ impl Coordinator {
             bus.clone(),
             config.read_patience,
         );
-        let deliveries = Arc::new(Deliveries::new(replicas.clone(), hints.clone(), config.live.clone()));
+        let deliveries = Arc::new(Deliveries::new(
+            replicas.clone(),
+            hints.clone(),
+            config.live.clone(),
+            Arc::downgrade(&leader),
+        ));
+        leader.replication.connect(deliveries.clone(), config.live.clone());
         Self {
             cluster,
             replicas,
@@ -162,6 +169,7 @@ impl Coordinator {
             config,
             samples,
             edited: EditedSlots::new(),
+            stopping_leader: quorum::StoppingLeader::default(),
             hot,
             queries: ThreadCounter::default(),
             resend: deliveries.clone(),

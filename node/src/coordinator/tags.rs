@@ -103,7 +103,7 @@ pub(super) fn needs_another_tag(
         Err(CoordinatorError::TooLate { maybe }) => !maybe || !level.is_linearizable(),
         _ => false,
     };
-    options.tag.is_none() && overtaken
+    options.clients_tag().is_none() && overtaken
 }
 
 /// Whether a deletion under a tag of this node's own has lost to a plain write. That may have been acknowledged before the deletion
@@ -116,7 +116,7 @@ pub(super) fn is_outranked_by_value(
     options: &RequestOptions,
 ) -> bool {
     let winner = result.as_ref().ok().and_then(|outcome| outcome.superseded_by);
-    options.tag.is_none()
+    options.clients_tag().is_none()
         && !level.is_linearizable()
         && winner.is_some_and(|version| !version.dead && version.ballot().is_none())
 }

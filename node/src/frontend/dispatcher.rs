@@ -98,12 +98,21 @@ impl Dispatcher {
         commands: impl IntoIterator<Item = &'c Command>,
         options: RequestOptions,
     ) -> RequestOptions {
+        let Some((levels, of_edits)) = user.and_then(|user| Some((user.levels()?, user.edit_levels())))
+        else {
+            return options;
+        };
         let of_user = || {
             let keys =
                 |command: &'c Command| command.keys().filter_map(|key| Some((command.operation()?, key)));
-            self.coordinator.level_of_user(user?.levels()?, commands.into_iter().flat_map(keys))
+            // Edits follow the level of writes, unless the user has them at ONE.
+            let follows = |(operation, _): &(Operation, _)| {
+                *operation != Operation::Atomic || of_edits.edit != Some(Consistency::One)
+            };
+            self.coordinator.level_of_user(levels, commands.into_iter().flat_map(keys).filter(follows))
         };
         RequestOptions { consistency: options.consistency.or_else(of_user), ..options }
+            .with_edit_levels(of_edits)
     }
 
     /// The level that a read of `key` by `user` has to name.
@@ -174,23 +183,28 @@ impl Dispatcher {
         for error in results.iter().filter_map(|result| result.as_ref().err()) {
             self.requests.failed(Operation::Atomic, failure_label(error));
         }
-        self.requests.waited_together(Operation::Atomic, results.iter().map(|_| Consistency::Quorum), took);
+        self.requests.waited_together(
+            Operation::Atomic,
+            requests.iter().map(|it| edit_level(coordinator.is_at_one(&it.program, &it.options))),
+            took,
+        );
         (results, outcomes, took)
     }
 
-    /// Runs an atomic operation, if this node is the sole owner of its keys. Nothing has happened otherwise. The caller has no other
+    /// Runs an atomic operation, if this node may edit its keys in place. Nothing has happened otherwise. The caller has no other
     /// command on these keys under way.
     pub(super) fn try_edit(
         &self,
         program: &Arc<Program>,
         number: Option<OperationNumber>,
+        is_at_one: bool,
         now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<Reply, CoordinatorError>> {
-        let answer = self.coordinator.try_perform(program, number, now)?.map(Reply::Performed);
+        let answer = self.coordinator.try_perform(program, number, is_at_one, now)?.map(Reply::Performed);
         self.requests.begin(tally, program.keys[0].key.as_bytes());
         self.note(Operation::Atomic, &answer);
-        tally.answered(Operation::Atomic, Consistency::Quorum);
+        tally.answered(Operation::Atomic, edit_level(is_at_one));
         Some(answer)
     }
 
@@ -198,24 +212,33 @@ impl Dispatcher {
     pub(super) fn try_call(
         &self,
         call: &Call,
+        is_at_one: bool,
         now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<Output, CoordinatorError>> {
-        let answer = self.coordinator.try_call(call, None, now)?;
+        let answer = self.coordinator.try_call(call, None, is_at_one, now)?;
         self.requests.begin(tally, call.keys[0].key.as_bytes());
         if let Err(error) = &answer {
             self.requests.failed(Operation::Atomic, failure_label(error));
         }
-        tally.answered(Operation::Atomic, Consistency::Quorum);
+        tally.answered(Operation::Atomic, edit_level(is_at_one));
         Some(answer)
     }
 
     /// The same for a transaction of commands on one key, which count one by one. `None` if it has changed nothing.
-    pub(super) fn try_each(&self, call: &Call, now: UnixMillis, tally: &mut Tally) -> Option<Vec<Output>> {
-        let Ok(Output::Array(outputs)) = self.coordinator.try_call(call, None, now)? else { return None };
+    pub(super) fn try_each(
+        &self,
+        call: &Call,
+        is_at_one: bool,
+        now: UnixMillis,
+        tally: &mut Tally,
+    ) -> Option<Vec<Output>> {
+        let Ok(Output::Array(outputs)) = self.coordinator.try_call(call, None, is_at_one, now)? else {
+            return None;
+        };
         for _ in &outputs {
             self.requests.begin(tally, call.keys[0].key.as_bytes());
-            tally.answered(Operation::Atomic, Consistency::Quorum);
+            tally.answered(Operation::Atomic, edit_level(is_at_one));
         }
         Some(outputs)
     }
@@ -270,7 +293,7 @@ impl Dispatcher {
         Some(answer)
     }
 
-    /// The same for a change of the expiry of an edit, which a sole owner edits in place. The reply tells no outcome.
+    /// The same for a change of the expiry of an edit, which this node edits in place. The reply tells no outcome.
     pub(super) fn try_edit_expiry(
         &self,
         command: &Command,
@@ -279,7 +302,7 @@ impl Dispatcher {
         tally: &mut Tally,
     ) -> Option<Result<Reply, CoordinatorError>> {
         let (change, level) = (command.expiry_change()?, self.level(command, options)?);
-        let answer = self.coordinator.try_expire(command.key()?, change, now)?.map(Reply::Performed);
+        let answer = self.coordinator.try_expire(command.key()?, change, options, now)?.map(Reply::Performed);
         self.note(Operation::Expire, &answer);
         tally.answered(Operation::Expire, level);
         Some(answer)
@@ -365,6 +388,9 @@ impl Dispatcher {
         listing: Command,
         options: &RequestOptions,
     ) -> Result<Reply, CoordinatorError> {
+        if !matches!(listing, Command::Perform(..)) {
+            self.coordinator.await_forwarded_edits().await;
+        }
         let scanner = &self.coordinator.operations().scanner;
         match listing {
             Command::Scan(request) => scanner.scan_in(keyspace, &request, options).await.map(Reply::Scanned),
@@ -393,6 +419,26 @@ impl Dispatcher {
         tally.answered(Operation::Get, level);
     }
 
+    /// Counts a miss that this node has answered alone.
+    #[inline]
+    pub(super) fn count_miss(&self, key: &[u8], tally: &mut Tally) {
+        self.count_shown(key, Consistency::One, tally);
+        self.requests.read(Operation::Get, false);
+    }
+
+    /// Notes that an edit begins that needs no [`Command`].
+    #[inline]
+    pub(super) fn begin_edit(&self, key: &[u8], tally: &mut Tally) {
+        self.requests.begin(tally, key);
+    }
+
+    /// Whether `command` waits for no owner but the leader of its keys, which edits them at ONE.
+    #[inline]
+    pub(super) fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool {
+        command.key().is_some_and(|key| self.coordinator.edits_at_one(key.as_bytes(), options))
+            && self.level(command, options) == Some(Consistency::One)
+    }
+
     /// Notes that a read begins. A sample of reads shows which keys are hot.
     #[inline]
     pub(super) fn begin_read(&self, key: &[u8], level: Option<Consistency>, tally: &mut Tally) {
@@ -414,6 +460,11 @@ impl Dispatcher {
             Err(error) => self.requests.failed(operation, failure_label(error)),
         }
     }
+}
+
+#[inline]
+fn edit_level(is_at_one: bool) -> Consistency {
+    if is_at_one { Consistency::One } else { Consistency::Quorum }
 }
 
 impl Backend for Dispatcher {
@@ -455,7 +506,7 @@ impl Backend for Dispatcher {
                 let chosen = self.coordinator.chosen_level(operation, key, options);
                 chosen.unwrap_or(Consistency::Quorum)
             }
-            Command::Perform(..) => Consistency::Quorum,
+            Command::Perform(program, _) => edit_level(self.coordinator.is_at_one(program, options)),
             _ => self.coordinator.level(operation, key, options),
         })
     }

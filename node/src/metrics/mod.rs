@@ -169,7 +169,7 @@ metrics! {
     atomic_rounds: Counter = "atomic_rounds";
     /// Attempts at atomic operations in the rounds that this node has led.
     atomic_led: Counter = "atomic_led";
-    /// Atomic operations that this node has run in place, as the sole owner of their keys. Each counts as a round, too.
+    /// Atomic operations that this node has run in place, at ONE or as the sole owner of their keys. Each counts as a round, too.
     atomic_in_place: Counter = "atomic_in_place";
     /// Refusals of this node's ballots by owners that had promised a larger one.
     atomic_outbid: Counter = "atomic_outbid";

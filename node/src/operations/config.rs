@@ -11,9 +11,11 @@ use crate::{
     runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
+use futures::future::join_all;
+use shoal_peer::message::{Lead, PeerError};
 use shoal_proto::types::{
-    COMPRESSION_OF_NAMESPACE, ClusterConfig, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels,
-    Quota, RingRecord, Settings,
+    COMPRESSION_OF_NAMESPACE, ClusterConfig, EditLevelsOf, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES,
+    NamespaceLevels, Quota, RingRecord, Settings, Tag, UnixMillis,
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -59,6 +61,10 @@ impl ConfigEditor {
     ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
         let (deadline, view) = (Instant::now() + patience(options), self.agreement.cluster.view());
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
+        if matches!(change, ConfigChange::Setting(name, Some(_)) if EditLevelsOf::of_setting(name).is_some())
+        {
+            self.check_releases(options).await?;
+        }
         let is_of_memory = matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name));
         let (change, replicas) = (change.clone(), record.table().replicas());
         let changed = move |settings: &Settings| change.checked(settings, replicas);
@@ -66,6 +72,28 @@ impl ConfigEditor {
             self.check_room(record.settings(), &changed(record.settings())?, options).await?;
         }
         self.agreement.share_election(record, changed, deadline).await
+    }
+
+    /// Fails unless every member knows the levels of edits and misses.
+    async fn check_releases(&self, options: &RequestOptions) -> Result<(), CoordinatorError> {
+        let (view, nothing) = (
+            self.agreement.cluster.view(),
+            Lead { claims: Vec::new(), asked: Tag::FIRST, until: UnixMillis(0) },
+        );
+        let nodes = Vec::from_iter(view.members().iter().map(|member| &member.node_id));
+        let asked = nodes
+            .iter()
+            .map(|node| self.agreement.replicas.ask(node, nothing.clone(), patience(options) / 4));
+        for (node, reply) in nodes.iter().zip(join_all(Vec::from_iter(asked)).await) {
+            let why = match reply {
+                Ok(_) => continue,
+                Err(PeerError::UnknownCall) => "runs an older one",
+                Err(PeerError::NoReply) => "does not answer",
+            };
+            let need = "the levels of edits and misses need release 0.1.3 on every member";
+            return Err(CoordinatorError::Invalid(format!("nothing was changed: {need}, and {node} {why}")));
+        }
+        Ok(())
     }
 
     /// Fails if the spared keys of a living member would not fit under the `next` settings.
@@ -130,6 +158,7 @@ impl ConfigChange {
             Self::DeleteUsers { names, .. } => {
                 for name in names.iter().filter(|name| users.remove(*name).is_some()) {
                     settings.remove(&LevelsOf::User(name.clone()).setting());
+                    settings.remove(&EditLevelsOf::User(name.clone()).setting());
                 }
             }
             Self::Quota(prefix, quota) => {
@@ -151,7 +180,13 @@ pub(super) fn default_levels(config: &ClusterConfig) -> impl Iterator<Item = Nam
 fn check_bounds(ClusterConfig { settings, users, quotas, .. }: &ClusterConfig) -> Result<(), String> {
     let largest = quotas.values().flat_map(|quota| quota.limits()).max();
     let with_levels = || settings.keys().filter(|name| LevelsOf::of_setting(name).is_some());
-    if with_levels().count() > limits::LEVEL_HOLDERS
+    let with_edit_levels = || settings.keys().filter(|name| EditLevelsOf::of_setting(name).is_some());
+    let (holders, name_bytes) = (limits::LEVEL_HOLDERS + MAX_NAMESPACES, 2 * MAX_PREFIX_BYTES);
+    if with_edit_levels().count() > holders || with_edit_levels().any(|name| name.len() > name_bytes) {
+        Err(format!(
+            "at most {holders} settings have levels of edits, and each name takes at most {name_bytes} bytes"
+        ))
+    } else if with_levels().count() > limits::LEVEL_HOLDERS
         || with_levels().any(|name| name.len() > MAX_PREFIX_BYTES)
     {
         Err(format!(

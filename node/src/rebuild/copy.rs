@@ -63,6 +63,12 @@ struct Copying<'a> {
 }
 
 impl Rebuild {
+    /// Fetches the newer versions of a ready `vnode` from these owners, each with its generation. Returns whether it has them all.
+    pub(crate) async fn compare(&self, vnode: Vnode, owners: Vec<(NodeId, u64)>) -> bool {
+        let (count, sources) = (owners.len(), owners.into_iter().map(Source::beside_own).collect());
+        self.copy(Job { vnode, base: Base::Voting, sources }, 0).await.complete.len() == count
+    }
+
     /// Runs a job that was planned during this `change` of members.
     pub(super) async fn copy(&self, Job { vnode, base, sources }: Job, change: u64) -> Copied {
         let done = Copied { vnode, base, complete: Vec::new(), refused: 0 };

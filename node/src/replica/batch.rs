@@ -1,18 +1,19 @@
 //! An owner's part in plain reads and writes: it answers each in place, or asks for a request of its own.
 
 use super::{
-    LocalReplica,
+    Leads, LocalReplica,
     local::{is_expired_touch, owns},
 };
 use crate::{
     limits, mutant,
     store::{Seen, Sight, Stub},
 };
+use shoal_commands::program::Call;
 use shoal_membership::ClusterView;
 use shoal_peer::batch::{
     Action, Answer, AnswersMut, Change, Held, Op, Ops, Packed as _, Phase, Touch, fence,
 };
-use shoal_proto::types::{Entry, Key, Program, Refusal, UnixMillis, Vnode, WriteAnswer};
+use shoal_proto::types::{Decision, Entry, Key, Program, Refusal, UnixMillis, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -39,35 +40,69 @@ impl LocalReplica {
         &self,
         ops: &Ops,
         answers: &mut AnswersMut,
+        leader: Option<&dyn Leads>,
         takes: impl Fn(Phase) -> bool,
     ) -> bool {
         if !self.time.is_trusted() {
             return false;
         }
-        let mut has_changes = false;
+        let (mut has_changes, mut output) = (false, Vec::new());
         let (view, now) = (self.cluster.view(), self.now());
         self.share_seed(&view);
         let mut admitted =
-            ops.iter().map(|op| op.filter(|op| is_round(op) || admits(&view, op.vnode, op.fence)));
+            ops.iter().map(|op| op.filter(|op| is_unfenced(op) || admits(&view, op.vnode, op.fence)));
         loop {
             let next: SmallVec<[_; limits::PREFETCHED]> =
                 admitted.by_ref().take(limits::PREFETCHED).collect();
             if next.is_empty() {
                 return has_changes;
             }
-            has_changes = has_changes || next.iter().flatten().any(|op| is_round(op) || op.action.is_write());
+            has_changes =
+                has_changes || next.iter().flatten().any(|op| is_atomic(op) || op.action.is_write());
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             self.acceptor()
-                .prefetch_vnodes(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
+                .prefetch_vnodes(next.iter().flatten().filter(|op| is_atomic(op)).map(|op| op.vnode));
             for op in &next {
                 let answered = op.as_ref().and_then(|op| match op.action {
                     Action::Round(..) => self.acceptor().answer_round(&view, (ops, op), &takes, now, answers),
+                    Action::Edit(program) => self.answer_edit(
+                        leader?,
+                        (op.vnode, ops.unpack(program)?),
+                        now,
+                        (answers, &mut output),
+                    ),
+                    Action::Replicate(edits) => {
+                        let is_stored = self.acceptor().store_edits(&view, &ops.unpack(edits)?, now);
+                        is_stored.then(|| answers.push(Answer::Written(WriteAnswer::default()), []))
+                    }
                     action if action.is_write() => self.answer_write(&view, (ops, op), now, answers),
                     _ => self.answer_read(&view, (ops, op), now, answers),
                 });
                 answered.unwrap_or_else(|| answers.push(Answer::Apart, []));
             }
         }
+    }
+
+    /// Has the `leader` run an edit at ONE. `None` if it has not run. `packed` is room for the output.
+    fn answer_edit(
+        &self,
+        leader: &dyn Leads,
+        (vnode, program): (Vnode, Arc<Program>),
+        now: UnixMillis,
+        (answers, packed): (&mut AnswersMut, &mut Vec<u8>),
+    ) -> Option<()> {
+        if self.vnodes.is_stopping() {
+            answers.push(Answer::Refused, []);
+            return Some(());
+        }
+        packed.clear();
+        match answers.has_room().then(|| leader.edit_at_one(&Call::new(program), now))?? {
+            Decision::Done(output) => output.pack(packed),
+            Decision::Failed { maybe: true, .. } => {}
+            _ => return None,
+        }
+        answers.push(Answer::Edited(self.vnodes.lag.last(vnode), packed), []);
+        Some(())
     }
 
     #[inline]
@@ -224,10 +259,15 @@ impl LocalReplica {
     }
 }
 
-/// The acceptor checks the fence of a round under its lock.
+/// The acceptor checks the fence of a round under its lock, and the result of an edit in place needs none.
 #[inline]
-fn is_round(op: &Op<'_>) -> bool {
-    matches!(op.action, Action::Round(..))
+fn is_unfenced(op: &Op<'_>) -> bool {
+    matches!(op.action, Action::Round(..) | Action::Replicate(_))
+}
+
+#[inline]
+fn is_atomic(op: &Op<'_>) -> bool {
+    matches!(op.action, Action::Round(..) | Action::Edit(_) | Action::Replicate(_))
 }
 
 /// Whether this node holds `vnode`, and has the same [`fence`] for it as the coordinator.

@@ -163,6 +163,12 @@ impl LocalReplica {
                 self.vnodes.standing.lock().decommissioned.send_replace(call.epoch);
                 Reply::Decommission(())
             }
+            Request::Lead(call) => Reply::Lead(self.acceptor().answer_claims(call)),
+            Request::KeepLeading(call) => Reply::KeepLeading(self.acceptor().extend_lease(call)),
+            Request::Resign(call) => {
+                self.acceptor().release(call);
+                Reply::Resign(())
+            }
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),

@@ -118,8 +118,7 @@ impl LocalReplica {
         key: &Key,
         now: UnixMillis,
     ) -> Option<Option<Entry>> {
-        let trusted = self.vnodes.trust(vnode) == Trust::Ready && !self.vnodes.is_behind();
-        trusted.then(|| self.get(view, vnode, key, now).ok())?.map(|found| match found {
+        self.is_current(vnode, now).then(|| self.get(view, vnode, key, now).ok())?.map(|found| match found {
             Found::Held(entry) => Some(entry),
             Found::Ghost(_) | Found::Nothing => None,
         })
@@ -149,11 +148,18 @@ impl LocalReplica {
         now: UnixMillis,
         look: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
-        self.vnodes.trust(vnode) == Trust::Ready
-            && !self.vnodes.is_behind()
+        self.is_current(vnode, now)
             && self.store.show_hashed((vnode, hash), key, now, |seen| {
                 !self.is_gone(view, key, seen.tag()) && look(seen)
             })
+    }
+
+    /// Whether this node's copy of `vnode` may answer its own clients at ONE.
+    #[inline]
+    pub(crate) fn is_current(&self, vnode: Vnode, now: UnixMillis) -> bool {
+        self.vnodes.trust(vnode) == Trust::Ready
+            && !self.vnodes.is_behind()
+            && !self.vnodes.lag.concerns(vnode, now)
     }
 
     /// Whether this node takes writes of a vnode that it owns.
@@ -364,9 +370,13 @@ impl LocalReplica {
 
     /// Takes a hint that holds no undecided edit. A quorum has the receipts of a decided one, so this owner's horizon stays.
     pub(super) fn take_decided_hint(&self, key: &Key, stamp: Option<&Fence>, entry: &Entry) -> ReplicaAnswer {
-        let written = self
-            .admit(key, stamp)
-            .and_then(|(view, vnode)| self.write_copy(&view, vnode, key, entry, Cause::Hint, self.now()));
+        let written = self.admit(key, stamp).and_then(|(view, vnode)| {
+            // Only its leader may have the receipt of an edit at ONE.
+            if view.has_edits_at_one() {
+                self.acceptor().note_copy(vnode, &entry.rank());
+            }
+            self.write_copy(&view, vnode, key, entry, Cause::Hint, self.now())
+        });
         written.map_or_else(ReplicaAnswer::Refused, ReplicaAnswer::Write)
     }
 

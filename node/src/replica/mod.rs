@@ -14,12 +14,14 @@
 //! `flush` and `listing` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
 //! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
+//! `lag` knows where this node's copy may lack an edit that it has coordinated.
 
 mod absentees;
 mod activity;
 mod batch;
 mod dispatch;
 mod flush;
+mod lag;
 mod leases;
 pub(crate) mod ledger;
 mod listing;
@@ -45,7 +47,8 @@ pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub use paxos::Promises;
 pub(crate) use paxos::{
-    Base, COMMITTED_KEY, FenceCheck, OwnPromise, ReceiptRoom, is_calm, is_large_output, precedes,
+    Authority, Base, COMMITTED_KEY, FenceCheck, LeaderLease, OwnPromise, ReceiptRoom, Term, is_calm,
+    is_large_output, precedes,
 };
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};

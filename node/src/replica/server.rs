@@ -10,6 +10,7 @@ use super::{
 use crate::limits;
 use futures::{FutureExt as _, future::BoxFuture};
 use rand::rngs::StdRng;
+use shoal_commands::program::Call;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket, Spawn,
@@ -18,7 +19,8 @@ use shoal_peer::{
 };
 use shoal_proto::{
     types::{
-        Cause, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp,
+        Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer,
+        ReplicaOp, UnixMillis,
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
@@ -62,12 +64,19 @@ pub(crate) trait Delivers: Send + Sync {
 pub(crate) trait Leads: Send + Sync {
     /// Answers when a round has decided the operation, or has failed.
     fn lead(&self, request: Forwarded);
+
+    /// Runs an edit at ONE in place. `None` if it has changed nothing, and has to be [led](Self::lead).
+    fn edit_at_one(&self, _call: &Call, _now: UnixMillis) -> Option<Decision> {
+        None
+    }
 }
 
 /// An attempt at an atomic operation, as its leader gets it.
 pub(crate) struct Forwarded {
     pub(crate) program: Arc<Program>,
     pub(crate) number: OperationNumber,
+    /// It needs no quorum. Between nodes, only such an operation carries a fence.
+    pub(crate) is_at_one: bool,
     /// Its coordinator, if that is another node.
     pub(crate) origin: Option<NodeId>,
     pub(crate) deadline: Instant,
@@ -265,7 +274,14 @@ impl Handler for Parts {
                 };
                 let origin = Some(received.peer.clone());
                 let deadline = received.at + received.timeout.min(limits::REQUEST_TIMEOUT);
-                leader.lead(Forwarded { program, number, origin, deadline, done });
+                leader.lead(Forwarded {
+                    program,
+                    number,
+                    is_at_one: stamp.is_some(),
+                    origin,
+                    deadline,
+                    done,
+                });
                 None
             }
             (ReplicaOp::Publish(batch), _) => {
@@ -318,11 +334,12 @@ impl Handler for Parts {
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
         let me = self.me.as_str();
-        let has_changes = self.local.answer_batch(ops, answers, |phase| match phase {
-            Phase::Prepare => !buggify("prepare lost", me),
-            Phase::Accept => !buggify("accept lost", me),
-            Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
-        });
+        let has_changes =
+            self.local.answer_batch(ops, answers, self.leader.as_deref(), |phase| match phase {
+                Phase::Prepare => !buggify("prepare lost", me),
+                Phase::Accept => !buggify("accept lost", me),
+                Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
+            });
         // Reads alone may be those of a backup, which would then slow down its own scans.
         if has_changes {
             self.peers.cores.count_peer_batch();

@@ -1,11 +1,11 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{paxos::Lanes, room::Standing};
+use super::{lag::Lag, paxos::Lanes, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicU8, AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering},
 };
 
 /// The trust in every vnode.
@@ -29,6 +29,8 @@ pub struct VnodeStates {
     /// No other lock is taken under it.
     pub(crate) standing: Mutex<Standing>,
     pub(super) lanes: Lanes,
+    pub(crate) lag: Lag,
+    is_stopping: AtomicBool,
 }
 
 impl VnodeStates {
@@ -42,6 +44,8 @@ impl VnodeStates {
     pub(crate) fn in_lanes(vnodes: u16, lanes: usize) -> Self {
         Self {
             lanes: Lanes::new(lanes),
+            lag: Lag::new(vnodes),
+            is_stopping: AtomicBool::new(false),
             trust: (0..vnodes).map(|_| AtomicU8::new(Trust::Starting as u8)).collect(),
             ready: AtomicU32::new(0),
             returns: AtomicU32::new(0),
@@ -52,6 +56,16 @@ impl VnodeStates {
             orphaned: Mutex::default(),
             standing: Mutex::default(),
         }
+    }
+
+    /// Makes this node give up its leader leases, because it is about to stop.
+    pub(crate) fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+    }
+
+    #[inline]
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
     }
 
     /// The trust in `vnode`.

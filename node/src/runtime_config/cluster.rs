@@ -4,7 +4,7 @@ use super::{
     RuntimeConfig, compression,
     table::{ROWS, Row},
 };
-use shoal_proto::types::{COMPRESSION_OF_NAMESPACE, LevelsOf, NamespaceLevels};
+use shoal_proto::types::{COMPRESSION_OF_NAMESPACE, EditLevels, EditLevelsOf, LevelsOf, NamespaceLevels};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 impl RuntimeConfig {
@@ -23,6 +23,12 @@ impl RuntimeConfig {
             let levels = levels.filter(|levels| *levels != NamespaceLevels::default());
             return Ok((holder.setting(), levels.map(NamespaceLevels::to_text)));
         }
+        if let Some(holder) = EditLevelsOf::of_setting(name) {
+            let expected = "the levels of edits and misses are ONE, QUORUM or -, such as ONE -";
+            let levels = text.map(|text| EditLevels::from_text(text).ok_or(expected)).transpose()?;
+            let levels = levels.filter(|levels| *levels != EditLevels::default());
+            return Ok((holder.setting(), levels.map(EditLevels::to_text)));
+        }
         let row = row_named(name)?;
         let value = text
             .map(|text| self.parse(row, text.trim()))
@@ -34,7 +40,7 @@ impl RuntimeConfig {
     /// Applies the settings of a ring record. A value that does not fit this node leaves its own in force.
     pub(crate) fn follow_cluster(&self, settings: &BTreeMap<String, String>) {
         self.follow_namespaces(settings);
-        let levels = settings.iter().filter(|(name, _)| LevelsOf::of_setting(name).is_some());
+        let levels = settings.iter().filter(|(name, _)| sets_levels(name));
         *self.levels.lock() = levels.map(|(name, text)| (name.clone(), text.clone())).collect();
         let mut overridden = self.overridden.lock();
         for row in ROWS {
@@ -60,11 +66,7 @@ impl RuntimeConfig {
     /// All run-time settings or one, by name: the value, and whether it is the cluster's.
     pub(crate) fn sources(&self, name: Option<&str>) -> Result<BTreeMap<String, (String, bool)>, String> {
         let rows = match name {
-            Some(name)
-                if name.starts_with(COMPRESSION_OF_NAMESPACE) || LevelsOf::of_setting(name).is_some() =>
-            {
-                &[]
-            }
+            Some(name) if name.starts_with(COMPRESSION_OF_NAMESPACE) || sets_levels(name) => &[],
             Some(name) => std::slice::from_ref(row_named(name)?),
             None => ROWS,
         };
@@ -75,6 +77,10 @@ impl RuntimeConfig {
             rows.iter().map(|row| (row.name.into(), (self.show(row), overridden.contains_key(row.name))));
         Ok(rows.chain(named.map(|(name, value)| (name, (value, true)))).collect())
     }
+}
+
+fn sets_levels(name: &str) -> bool {
+    LevelsOf::of_setting(name).is_some() || EditLevelsOf::of_setting(name).is_some()
 }
 
 /// Takes a name as files, flags and Redis spell it.

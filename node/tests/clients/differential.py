@@ -290,6 +290,7 @@ def parse_options():
     parser.add_argument("--first", type=int, default=0, help="the number of the first sequence")
     parser.add_argument("--nodes", type=int, action="append", choices=range(3, 10), help="default: 3, 5, and 4 with --single-slot")
     parser.add_argument("--single-slot", action="store_true", help="the clusters of --nodes have a single-slot database")
+    parser.add_argument("--async", dest="is_async", action="store_true", help="all default levels are ONE, also that of edits")
     parser.add_argument("--family", action="append", choices=FAMILIES, help="default: all")
     parser.add_argument("--failures", type=int, default=1, help="stop after so many")
     is_quick = parser.parse_args().quick
@@ -303,8 +304,9 @@ def main():
     print(f"seed {options.seed}", flush=True)
     clusters = [(nodes, options.single_slot) for nodes in options.nodes or []] or [(3, False), (5, False), (4, True)]
     for nodes, is_single_slot in clusters:
-        cluster = f"--nodes {nodes}" + " --single-slot" * is_single_slot
-        with servers.redis() as redis, servers.shoal(nodes, *[SINGLE_SLOT] * is_single_slot) as shoal:
+        cluster = f"--nodes {nodes}" + " --single-slot" * is_single_slot + " --async" * options.is_async
+        setup = ["level", "set", "--database=0", "--async"] * options.is_async
+        with servers.redis() as redis, servers.shoal(nodes, *[SINGLE_SLOT] * is_single_slot, setup=setup) as shoal:
             comparison, commands = Comparison(shoal, redis), 0
             for at in range(options.first, options.first + options.sequences):
                 family = families[at % len(families)]

@@ -74,8 +74,8 @@ def succeeds(check, ports):
 
 
 @contextlib.contextmanager
-def shoal(nodes, *flags):
-    """Yields the RESP ports of a new cluster."""
+def shoal(nodes, *flags, setup=()):
+    """Yields the RESP ports of a new cluster, on which the command `setup` has run."""
     program = os.environ.get("SHOAL", str(TARGET / "debug/shoal"))
     if not shutil.which(program):
         sys.exit(f"error: {program} is missing: build it, or name the program in SHOAL")
@@ -97,6 +97,8 @@ def shoal(nodes, *flags):
         return True
 
     with started(4 * nodes, plan, is_ready) as ports:
+        if setup:
+            subprocess.run([program, *setup, f"--node=127.0.0.1:{ports[2]}"], check=True, stdout=subprocess.DEVNULL)
         yield ports[::4]
 
 

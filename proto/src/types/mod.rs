@@ -5,6 +5,7 @@ mod collection;
 mod consensus;
 mod consistency;
 mod database;
+mod edit_levels;
 mod event;
 mod key;
 mod key_digests;
@@ -34,6 +35,8 @@ pub use collection::{Collection, Element, Gap, MAX_ELEMENTS, Sequence, Splice};
 pub use consensus::{Accept, EditBallot, KeyCopy, Patch, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};
 pub use database::{DATABASES, Database, Databases, Keyspace, KeyspaceSize};
+#[doc(hidden)]
+pub use edit_levels::{EditLevels, EditLevelsOf};
 pub use event::{EventClasses, KeyEvent, UnknownEventClass};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
 pub use key_digests::{InvalidKeyDigests, KeyDigests};

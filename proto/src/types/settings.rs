@@ -1,6 +1,6 @@
 use super::{
-    ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, LevelsOf, SingleSlots, Tag,
-    single_slot,
+    ClusterConfig, Consistency, DATABASES, Database, Databases, EditLevels, EditLevelsOf, Keyspace, LevelsOf,
+    SingleSlots, Tag, single_slot,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -29,6 +29,9 @@ pub struct Settings {
     /// What the configuration says of them, since every request asks.
     single_slots: SingleSlots,
     database_levels: Vec<(Database, NamespaceLevels)>,
+    /// Those of databases and namespaces.
+    edit_levels: Vec<(EditLevelsOf, EditLevels)>,
+    has_edits_at_one: bool,
 }
 
 /// What holds for all keys that begin alike.
@@ -151,7 +154,17 @@ impl Settings {
             LevelsOf::User(_) => None,
         };
         let database_levels = LevelsOf::all(&config).filter_map(of_database).collect();
-        Self { single_slots: SingleSlots::of(&config), database_levels, config, ..self }
+        let mut edit_levels = Vec::from_iter(EditLevelsOf::all(&config));
+        let has_edits_at_one = edit_levels.iter().any(|(_, it)| it.edit == Some(Consistency::One));
+        edit_levels.retain(|(holder, _)| !matches!(holder, EditLevelsOf::User(_)));
+        Self {
+            single_slots: SingleSlots::of(&config),
+            database_levels,
+            edit_levels,
+            has_edits_at_one,
+            config,
+            ..self
+        }
     }
 
     /// The keyspaces of single-slot databases.
@@ -202,6 +215,27 @@ impl Settings {
             let all = self.single_slots.get(Keyspace::of(key)).map(|_| Consistency::Linearizable);
             level(&NamespaceLevels { read: all, write: all, delete: all })
         })
+    }
+
+    /// The levels of edits and misses that the longest prefix of `key` sets, or else its database.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn edit_levels_of(&self, key: &[u8]) -> EditLevels {
+        let of_key = self.edit_levels.iter().filter(|(holder, _)| match holder {
+            EditLevelsOf::Database(database) => self.databases.keyspace(*database) == Keyspace::of(key),
+            EditLevelsOf::Namespace(prefix) => Keyspace::name_of(key).starts_with(prefix.as_bytes()),
+            EditLevelsOf::User(_) => false,
+        });
+        of_key.fold(EditLevels::default(), |wider, (_, levels)| levels.or(wider))
+    }
+
+    /// Whether any user, database or namespace edits at ONE.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn has_edits_at_one(&self) -> bool {
+        self.has_edits_at_one
     }
 
     /// The tag of the last flush that was about `key`: all at or under it is gone. `None` if there was none.

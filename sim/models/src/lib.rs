@@ -18,6 +18,8 @@ pub mod atomic;
 #[cfg(test)]
 mod cut_off;
 pub mod handover;
+#[cfg(test)]
+mod leader_lease;
 pub mod model;
 #[cfg(test)]
 mod recovery;

@@ -17,6 +17,7 @@ const REFUSED: u8 = 7;
 const HELD_COLLECTION: u8 = 8;
 const PROMISE: u8 = 9;
 const EACH: u8 = 10;
+const EDITED: u8 = 11;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,10 +39,13 @@ pub enum Answer<'a> {
     Promised(Packet<'a>),
     /// The owner has accepted the edits of a round.
     Accepted,
-    /// The owner has not accepted a guess, and never will.
+    /// The owner has not accepted a guess, and never will. To an edit it says that the leader is about to stop.
     Refused,
     /// The [`Verdict`] on each message of a shared round.
     Each(&'a [u8]),
+    /// The leader has run an edit. It tells the ballot of its last edit in the vnode, and the packed output. There is no output if
+    /// it had room for only a part of the result.
+    Edited(Option<Tag>, &'a [u8]),
 }
 
 /// The answer to a guess or an accept, as one byte.
@@ -109,6 +113,7 @@ impl<'a> Answer<'a> {
             ACCEPTED => Self::Accepted,
             REFUSED => Self::Refused,
             EACH => Self::Each(bytes.0),
+            EDITED => Self::Edited(bytes.tag()?, bytes.0),
             _ => return None,
         })
     }
@@ -140,6 +145,11 @@ impl AnswersMut {
                 bytes.extend_from_slice(promise.bytes);
             }
             Answer::Accepted => bytes.push(ACCEPTED),
+            Answer::Edited(last, output) => {
+                bytes.push(EDITED);
+                bytes.extend_from_slice(&tag_bytes(last));
+                bytes.extend_from_slice(output);
+            }
             Answer::Refused => bytes.push(REFUSED),
             Answer::Each(verdicts) => bytes.extend([EACH].iter().chain(verdicts)),
         });

@@ -26,7 +26,7 @@ mod rounds;
 pub use answer::{Answer, Answers, AnswersMut, Held, Verdict};
 pub use change::{Change, Touch};
 pub(crate) use op::OpsMut;
-pub use op::{Action, Guess, Op, Ops, Phase};
+pub use op::{Action, Edits, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};
 pub use rounds::{Packet, RoundMessage, Rounds};
 

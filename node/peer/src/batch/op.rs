@@ -24,6 +24,9 @@ const QUERY_WITH_HASH: u8 = 12;
 const PREPARE: u8 = 13;
 const ACCEPT: u8 = 14;
 const GUESS: u8 = 15;
+// Since release 0.1.3. An older owner answers `Apart`.
+const EDIT: u8 = 16;
+const REPLICATE: u8 = 17;
 
 /// A plain read or write of one key, or the messages of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +75,19 @@ pub enum Action<'a> {
     Touch(Touch),
     /// Takes part in a round of edits.
     Round(Phase, Packet<'a>),
+    /// Has the leader run this packed [`Program`](shoal_proto::types::Program) in place. It must not be sent twice.
+    Edit(&'a [u8]),
+    /// Stores these packed [`Edits`].
+    Replicate(&'a [u8]),
+}
+
+/// What a leader has made in place, for the other owners.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Edits {
+    /// The entries, patches and receipts of one operation.
+    pub accept: Accept,
+    /// The ballot of the leader's last receipt before them. It tells an owner whether it has missed one.
+    pub previous: Option<Tag>,
 }
 
 /// The kinds of messages of a round.
@@ -110,11 +126,11 @@ pub(crate) struct OpsMut {
 pub struct Ops(pub(crate) Bytes);
 
 impl Action<'_> {
-    /// Whether it makes a [`Change`].
+    /// Whether it is a [`Change`] or [`Edits`], which the sender follows up.
     #[must_use]
     #[inline]
     pub fn is_write(&self) -> bool {
-        matches!(self, Self::Write { .. } | Self::Delete(_) | Self::Touch(_))
+        matches!(self, Self::Write { .. } | Self::Delete(_) | Self::Touch(_) | Self::Replicate(_))
     }
 }
 
@@ -127,6 +143,8 @@ impl<'a> Op<'a> {
             + match self.action {
                 Action::Write { value: body, .. }
                 | Action::Query { message: body, .. }
+                | Action::Edit(body)
+                | Action::Replicate(body)
                 | Action::Round(_, Packet { bytes: body, .. }) => body.len(),
                 Action::Read | Action::ReadVersion { .. } | Action::Delete(_) | Action::Touch(_) => 0,
             }
@@ -145,6 +163,8 @@ impl<'a> Op<'a> {
             READ_VERSION | READ_RANK => Action::ReadVersion { with_hash: kind == READ_VERSION },
             QUERY | QUERY_WITH_HASH => Action::Query { message: bytes.0, with_hash: kind == QUERY_WITH_HASH },
             DELETE => Action::Delete(bytes.tag()??),
+            EDIT => Action::Edit(bytes.0),
+            REPLICATE => Action::Replicate(bytes.0),
             TOUCH => Action::Touch(Touch {
                 tag: bytes.tag()??,
                 expires_at: bytes.expiry()?,
@@ -185,6 +205,8 @@ impl OpsMut {
                 Action::Query { .. } => QUERY,
                 Action::Delete(_) => DELETE,
                 Action::Touch(_) => TOUCH,
+                Action::Edit(_) => EDIT,
+                Action::Replicate(_) => REPLICATE,
                 Action::Write { is_above_one: false, .. } => WRITE,
                 Action::Write { .. } => WRITE_ABOVE_ONE,
                 Action::Round(Phase::Prepare, Packet { has_marks: true, .. }) => MARKED_PREPARE,
@@ -201,9 +223,10 @@ impl OpsMut {
             bytes.extend_from_slice(op.key);
             match op.action {
                 Action::Read | Action::ReadVersion { .. } => {}
-                Action::Query { message, .. } | Action::Round(_, Packet { bytes: message, .. }) => {
-                    bytes.extend_from_slice(message)
-                }
+                Action::Query { message, .. }
+                | Action::Edit(message)
+                | Action::Replicate(message)
+                | Action::Round(_, Packet { bytes: message, .. }) => bytes.extend_from_slice(message),
                 Action::Write { tag, expires_at, value, .. } => {
                     bytes.extend_from_slice([tag_bytes(Some(tag)), expiry_bytes(expires_at)].as_flattened());
                     bytes.extend_from_slice(value);

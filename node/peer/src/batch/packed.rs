@@ -3,12 +3,15 @@
 //! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
 
 use super::{
-    Guess, Unread,
+    Edits, Guess, Unread,
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Absent, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Symptoms, Walk},
+    message::{
+        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Progress, Standing, Symptoms,
+        Walk,
+    },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
@@ -161,6 +164,7 @@ macro_rules! enums {
 enums! {
     Absent { Replaceable, Removable, Expendable }
     AcceptKind { Store, Stage, Commit }
+    Grant { Granted, Withheld, Outbid }
     TransactionState { Cleared, Staged, Committed }
 }
 
@@ -177,6 +181,8 @@ structs! {
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Guess { prepare, accept, previous, cleared }
+    Edits { accept, previous }
+    Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }
     Gap { by_score, place, removed, added }

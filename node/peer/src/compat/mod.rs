@@ -23,6 +23,7 @@ pub(crate) fn to_action(mut action: Action<'_>) -> Option<Action<'_>> {
         Action::Write { is_above_one, .. } => *is_above_one = false,
         Action::ReadVersion { with_hash } => *with_hash = true,
         Action::Query { .. } | Action::Delete(_) | Action::Touch(_) => return None,
+        Action::Edit(_) | Action::Replicate(_) => return None,
         Action::Read | Action::Round(..) => {}
     }
     Some(action)

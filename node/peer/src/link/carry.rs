@@ -278,9 +278,12 @@ impl Outgoing {
             Waiter::Request(done)
         };
         let waiter = match queued.cargo {
-            Cargo::Request(ReplicaRequest { op: ReplicaOp::Perform(program, number), done, .. })
-                if writer.has_frames() =>
-            {
+            Cargo::Request(ReplicaRequest {
+                op: ReplicaOp::Perform(program, number),
+                stamp: None,
+                done,
+                ..
+            }) if writer.has_frames() => {
                 writer.push_atomic(BatchHead { id, deadline_ms }, &(program, number));
                 Waiter::Request(done)
             }

@@ -25,7 +25,10 @@ mod imp {
 
 #[cfg(madsim)]
 mod imp {
-    use crate::stream::{BatchHead, Writer};
+    use crate::{
+        batch::{Action, Ops},
+        stream::{BatchHead, Writer},
+    };
     use shoal_membership::hooks::buggify;
     use shoal_proto::wire::replica::v1::{LinkRequest, Request, request::Op};
     use std::collections::VecDeque;
@@ -54,7 +57,9 @@ mod imp {
         }
 
         pub(in crate::link) fn note_batch(&mut self, head: BatchHead, bytes: &[u8]) {
-            self.fresh.push(Sent::Batch(head, bytes.to_vec()));
+            if !Ops(bytes.to_vec().into()).iter().flatten().any(|op| matches!(op.action, Action::Edit(_))) {
+                self.fresh.push(Sent::Batch(head, bytes.to_vec()));
+            }
         }
 
         /// Adds what is to be repeated of this message and of those before.

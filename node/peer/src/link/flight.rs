@@ -2,7 +2,7 @@
 
 use crate::{
     ReplicaError, ReplicaResult,
-    batch::{Answer, Answers, Change, OpsMut},
+    batch::{Action, Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
 use shoal_proto::types::{Key, NodeId, WriteAnswer};
@@ -24,6 +24,9 @@ pub trait Resend: Send + Sync {
         write: (Key, Change),
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
+
+    /// Follows up edits that `owner` has not stored. It `is_reached` if it has answered.
+    fn follow_up_edits(&self, owner: &NodeId, edits: Edits, is_reached: bool);
 }
 
 /// The outcome of a write that was sent again, as a request of its own.
@@ -72,9 +75,14 @@ impl Flight {
             let ops = self.ops.take();
             for (place, op) in ops.iter().enumerate() {
                 let answer = answer(&outcome, place);
-                if !matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })))
-                    && let Some(op) = op
-                    && let Some(write) = ops.written(&op)
+                let is_stored =
+                    matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })));
+                let Some(op) = op.filter(|_| !is_stored) else { continue };
+                if let Action::Replicate(message) = op.action
+                    && let Some(edits) = ops.unpack(message)
+                {
+                    resend.follow_up_edits(&owner, edits, answer.is_ok());
+                } else if let Some(write) = ops.written(&op)
                     && let Some(resent) = resend.follow_up(&owner, write, answer)
                 {
                     self.landing.resent.lock().push((place as u16, resent));

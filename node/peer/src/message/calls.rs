@@ -1,14 +1,15 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
 use super::{
-    Absent, Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Symptoms, Walk,
+    Absent, Call, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Progress, Standing, Symptoms,
+    Walk,
 };
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, Vnode};
+use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Vnode};
 use std::{sync::Arc, time::Duration};
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -162,6 +163,12 @@ calls! {
     63 CloseUndoLog { log: u64 } -> bool;
     /// Whether the owner has promised a later ballot than `ballot` to another leader than that one's.
     64 HasRival { vnode: Vnode, ballot: Tag } -> bool;
+    /// Asks for one leader lease on all these vnodes, `until` a time. A new ballot tells when it was `asked` for, and names it.
+    65 Lead { claims: Vec<Claim>, asked: Tag, until: UnixMillis } -> Vec<Grant>;
+    /// Extends the lease that was `asked` for last. The reply is false if the caller has to send its claims again.
+    66 KeepLeading { asked: Tag, until: UnixMillis } -> bool;
+    /// Ends the caller's leader leases early. Its edits in place have smaller ballots than `last`.
+    67 Resign { vnodes: Vec<Vnode>, last: Tag } -> ();
 
     /// Asks the member to dial `node`. The reply says whether it has no objection, and else its last error if there is one yet.
     80 Dial { node: NodeId } -> (bool, Option<String>);

@@ -6,10 +6,12 @@
 //! A request or a reply travels as the number of its call, followed by its [packed](Packed) form.
 
 mod calls;
+mod claims;
 mod replies;
 mod walks;
 
 pub use calls::*;
+pub use claims::{Claim, Grant};
 pub use replies::{Absent, Capacity, LastUse, OldValue, Progress, Standing, Symptoms};
 pub use walks::{Changes, Entries, Walk};
 

@@ -204,6 +204,11 @@ impl Dump {
                 );
             }
         }
+        for field in
+            level::edit_levels(remote.client()).await?.into_iter().filter_map(namespace::encode_edit_levels)
+        {
+            writer.auxiliary(namespace::EDIT_FIELD, field.as_bytes());
+        }
         let single =
             Vec::from_iter(remote.single_slot_databases().await?.iter().map(|it| it.database.into()));
         single

@@ -115,6 +115,16 @@ impl Restore {
                     namespace::decode(&field).context("a namespace in the file is damaged")?;
                 run.remote.set_namespace(prefix, levels).await.context("cannot restore a namespace")?;
             }
+            for field in loaded.edit_levels {
+                let (holder, levels) = namespace::decode_edit_levels(&field)
+                    .context("levels of edits in the file are damaged")?;
+                let (name, text) = (holder.setting(), levels.to_text());
+                run.remote
+                    .client()
+                    .set_setting(&name, Some(&text))
+                    .await
+                    .context("cannot restore levels of edits")?;
+            }
             for field in loaded.database_levels {
                 let (database, levels) = namespace::decode(&field)
                     .and_then(|(number, levels)| Some((Database::new(parse::<u8>(number)?)?, levels)))

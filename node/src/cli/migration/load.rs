@@ -47,6 +47,7 @@ pub(super) struct Loaded {
     pub(super) library_refusal: Option<String>,
     pub(super) namespaces: Vec<Vec<u8>>,
     pub(super) database_levels: Vec<Vec<u8>>,
+    pub(super) edit_levels: Vec<Vec<u8>>,
     /// The database in which a replication stream goes on.
     pub(super) selected: u64,
     /// It is the beginning of an append-only log, whose other files have the later writes.
@@ -138,6 +139,9 @@ impl Decoder {
                 b"aof-base" | b"aof-preamble" => self.loaded.is_log_base |= value == b"1",
                 namespace::FIELD if self.loaded.namespaces.len() < MAX_NAMESPACES => {
                     self.loaded.namespaces.push(value)
+                }
+                namespace::EDIT_FIELD if self.loaded.edit_levels.len() < namespace::EDIT_FIELDS => {
+                    self.loaded.edit_levels.push(value)
                 }
                 namespace::DATABASE_FIELD if self.loaded.database_levels.len() < DATABASES => {
                     self.loaded.database_levels.push(value)

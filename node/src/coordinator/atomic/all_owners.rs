@@ -25,8 +25,10 @@ impl Coordinator {
         let (view, key) = (self.cluster.glance(), program.keys.first()?.key.as_bytes());
         let level = options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key));
         let replicas = view.record()?.table().replicas();
-        (level.required(replicas) > Consistency::Quorum.required(replicas) && !program::is_read_only(program))
-            .then_some(level)
+        (level.required(replicas) > Consistency::Quorum.required(replicas)
+            && !program::is_read_only(program)
+            && !self.is_at_one(program, options))
+        .then_some(level)
     }
 
     /// Whether every owner of `key` can be asked.

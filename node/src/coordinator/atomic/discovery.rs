@@ -102,7 +102,7 @@ impl Leader {
         }
     }
 
-    /// `call` with the undeclared keys that it would use now, for a sole owner. `None` if it has none, or takes long.
+    /// `call` with the undeclared keys that it would use now, for an edit in place. `None` if it has none, or takes long.
     pub(super) fn widened(
         &self,
         call: &Call,

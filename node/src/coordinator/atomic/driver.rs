@@ -374,6 +374,9 @@ impl Driver {
         if !is_decided && !mutant::active("hint_undecided_edits") {
             self.failed.insert(*vnode, ballot.tag);
         }
+        if !is_decided {
+            local.acceptor().doubt_edits(*vnode, ballot.tag);
+        }
         if !is_decided && round.is_abandoned() {
             local.acceptor().abandon_guess(*vnode, ballot.tag);
         }
@@ -417,6 +420,10 @@ impl Driver {
     fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool, mut loads: Loads) {
         batch.refuse_late(self.now.instant);
         self.leader.discover(&mut batch, view, self.now.millis);
+        if self.edit_in_place(&mut batch, view) {
+            // The scripts behind them were rehearsed on older values, and perhaps not at all.
+            return self.ended.push((Operations { batch, count: 0 }, Ok(Decided::default())));
+        }
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
         let (mut round, deadline, evidence) =
@@ -440,6 +447,23 @@ impl Driver {
             self.open.push_back(flight(round, operations));
             self.send_guesses(OPEN_GUESSES);
         }
+    }
+
+    /// Answers the first operations of `batch` that need no round, and returns whether there were any. Otherwise a busy vnode would
+    /// never return to edits in place: each would arrive during the round of the last.
+    fn edit_in_place(&self, batch: &mut Batch, view: &Arc<ClusterView>) -> bool {
+        let first = batch.waiting.iter().take(limits::ATOMIC_BATCH);
+        let decisions = Vec::from_iter(
+            first.map_while(|it| self.leader.try_queued(view, batch.vnode, it, self.now.millis)),
+        );
+        let count = decisions.len();
+        if count > 0 {
+            batch
+                .remove(count)
+                .zip(decisions)
+                .for_each(|(it, decision)| it.done.call(Ok(ReplicaAnswer::Decision(decision))));
+        }
+        count > 0
     }
 
     /// Sends the open guesses, but for the last `kept`.
@@ -499,6 +523,7 @@ impl Driver {
             || operations.clone().map(|it| it.program.bytes()).sum::<usize>() <= limits::BULK_BYTES;
         let may_be_transaction = |it: &Operation| it.program.keys.len() > 1 && !is_read_only(&it.program);
         if may_guess
+            && !terms.asks_all
             && !self.leader.undo_logs.cover(vnode)
             && repeats.is_empty()
             && !witnesses.is_empty()
@@ -556,8 +581,11 @@ impl Driver {
         let late = LateOwners::new(&links, batch.vnode, self.leader.hedge_after);
         let mut slow = Owners::from_slice(&goal.targets);
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
+        let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
+        let asks_all = view.has_edits_at_one() && !has_lease() && !mutant::active("lead_without_handover");
         Some(Terms {
             vnode: batch.vnode,
+            asks_all,
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
             slow,

@@ -8,10 +8,11 @@ use super::{
     vnode_of,
 };
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, RequestOptions},
+    coordinator::{Coordinator, CoordinatorError, Job, RequestOptions, levels},
     limits,
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use shoal_commands::program::Call;
 use shoal_proto::types::{Decision, Key, Keyspace, OperationNumber, Output, Program, ReplicaAnswer};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -29,6 +30,9 @@ impl Coordinator {
         &self,
         requests: &[AtomicRequest],
     ) -> Vec<Result<Output, CoordinatorError>> {
+        if self.cluster.glance().has_edits_at_one() && requests.iter().all(|it| it.suits_batch(self)) {
+            return Box::pin(self.edit_each(requests)).await;
+        }
         let _writing = self.hot.writing(requests.iter().flat_map(AtomicRequest::keys));
         let (reply, mut further) = (Reply::new(requests.len()), FuturesUnordered::new());
         let mut attempts = self.begin_each(requests, &reply);
@@ -58,6 +62,16 @@ impl Coordinator {
         }
     }
 
+    /// Performs edits at ONE in one batch.
+    async fn edit_each(&self, requests: &[AtomicRequest]) -> Vec<Result<Output, CoordinatorError>> {
+        let mut batch = self.batch(self.known_micros(), requests.len());
+        for AtomicRequest { program, options, .. } in requests {
+            batch.add(program.keys[0].key.clone(), Job::Edit(program.clone()), options);
+        }
+        batch.settle().await;
+        (0..requests.len()).map(|number| batch.queried(number).map(|reply| reply.output)).collect()
+    }
+
     /// Sends each usual request to its first owner. Returns which owner that is, and what further attempts need.
     fn begin_each(
         &self,
@@ -83,6 +97,7 @@ impl Coordinator {
                 began,
                 deadline: began + timeout,
                 may_outlast: options.timeout.is_none(),
+                is_at_one: levels::is_at_one(&view, program, options),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
             first_vnode.get_or_insert(vnode);
@@ -95,6 +110,15 @@ impl Coordinator {
 }
 
 impl AtomicRequest {
+    /// Whether it is an edit at ONE that its leader can run at once. A repeat needs a receipt, and a blocked client its coordinator's name.
+    fn suits_batch(&self, coordinator: &Coordinator) -> bool {
+        let call = Call::new(self.program.clone());
+        self.number.is_none()
+            && call.is_small()
+            && !call.is_blocking()
+            && coordinator.is_at_one(&call, &self.options)
+    }
+
     fn keys(&self) -> impl Iterator<Item = &Key> {
         self.program.keys.iter().map(|named| &named.key)
     }

@@ -33,6 +33,8 @@ pub(super) struct Forwarding<'a> {
     pub(super) deadline: Instant,
     /// Its client has set no timeout, so it may [outlast](Coordinator::outlasts) its deadline.
     pub(super) may_outlast: bool,
+    /// Its leader may run it in place.
+    pub(super) is_at_one: bool,
 }
 
 /// The outcome of a first attempt.
@@ -104,7 +106,7 @@ impl Forwarding<'_> {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
             let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
             let (to_leader, until) = (links.to(*leader)?, self.until(self.began, has_successor));
-            to_leader.submit(view, self.request(reply.expect(place, until)));
+            to_leader.submit(view, self.request(view, vnode, reply.expect(place, until)));
         }
         Some(*leader)
     }
@@ -179,7 +181,8 @@ impl Forwarding<'_> {
         if view.my_index() == Some(leader) {
             self.lead_here(reply.expect(0, self.deadline));
         } else {
-            let request = self.request(reply.expect(0, self.until(Instant::now(), has_successor)));
+            let request =
+                self.request(view, vnode, reply.expect(0, self.until(Instant::now(), has_successor)));
             self.coordinator.replicas.submit(view, leader, request);
         }
         self.coordinator.leader.lane(vnode).replies.watch(&reply);
@@ -187,14 +190,30 @@ impl Forwarding<'_> {
     }
 
     fn lead_here(&self, done: Done) {
-        let Self { coordinator, ref program, number, deadline, .. } = *self;
-        coordinator.gate.lead(Forwarded { program: program.clone(), number, origin: None, deadline, done });
+        let Self { coordinator, ref program, number, deadline, is_at_one, .. } = *self;
+        coordinator.gate.lead(Forwarded {
+            program: program.clone(),
+            number,
+            origin: None,
+            is_at_one,
+            deadline,
+            done,
+        });
     }
 
     /// The request for another node that leads.
-    fn request(&self, done: Done) -> ReplicaRequest {
+    fn request(&self, view: &ClusterView, vnode: Vnode, done: Done) -> ReplicaRequest {
+        if self.is_at_one {
+            self.coordinator.replicas.local.vnodes.lag.suspect(vnode, self.coordinator.now());
+        }
+
         let op = ReplicaOp::Perform(self.program.clone(), self.number);
-        ReplicaRequest { stamp: None, op, deadline: self.deadline, done }
+        ReplicaRequest {
+            stamp: self.is_at_one.then(|| view.stamp(vnode)).flatten(),
+            op,
+            deadline: self.deadline,
+            done,
+        }
     }
 
     /// Until when it waits for that node.

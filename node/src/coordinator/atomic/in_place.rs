@@ -1,30 +1,45 @@
-//! The sole owner of a vnode is its quorum, so it runs an atomic operation at once, on the caller's task.
+//! Runs an atomic operation at once on the leader's copy, without a round. A leader may do so for an edit at ONE, under its lease.
+//! A sole owner is its own quorum, so it always may, and has nobody to send the result to.
 //!
 //! The result is the edit that a round would store, under a ballot that this owner has promised. So rounds can take over at any
-//! time. Only a client repeats such an operation, so only one with a client's number leaves a receipt.
+//! time. Only an operation with a number can be repeated, so only that leaves a receipt.
 //!
 //! Whatever is unusual changes nothing here and takes a round: a repeat, much work, a long string, a value on flash, a new view.
+//! With other owners, so do a lock, a result above 64 KiB, a base that may be undecided, and a miss that may be an eviction.
 
 use super::{
+    Leader,
     proposal::{cell, edit, receipt},
+    queue::Waiting,
     room::Room,
     share_slot,
 };
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, Expiry, ExpiryCondition, regions::writer},
-    limits,
-    replica::Base,
+    coordinator::{Coordinator, CoordinatorError, Expiry, ExpiryCondition, RequestOptions, regions::writer},
+    limits, mutant,
+    replica::{Authority, Base, COMMITTED_KEY},
 };
 use shoal_commands::{Workspace, expiry, program::Call};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Decision, EditBallot, Entry, Key, OperationNumber, Output, Program, Tag, UnixMillis, Value, Vnode,
+    Decision, EditBallot, Entry, Key, NodeId, OperationNumber, Output, Program, Tag, UnixMillis, Value,
+    Vnode, WriterId,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The result of an operation; `None` if it has changed nothing and needs a round.
+/// The result of an operation; `None` if it has changed nothing and has to be forwarded.
 type InPlace = Option<Result<Output, CoordinatorError>>;
+
+/// An operation that is offered to the leader.
+#[derive(Clone, Copy)]
+pub(super) struct Edit<'a> {
+    pub(super) call: &'a Call,
+    pub(super) number: Option<OperationNumber>,
+    pub(super) is_at_one: bool,
+    /// Its coordinator, if that is another node and may have blocked clients.
+    pub(super) origin: Option<&'a NodeId>,
+}
 
 impl Coordinator {
     /// Whether keys have one owner each. It is a quick test before [`Coordinator::try_call`].
@@ -33,45 +48,36 @@ impl Coordinator {
         self.cluster.glance().owners(Vnode(0)).len() == 1
     }
 
-    /// Runs `program` as of `now`, if this node is the sole owner of its keys.
+    /// The writer id of this node's ballots.
+    pub(crate) fn ballot_writer(&self, view: &ClusterView) -> Option<WriterId> {
+        self.leader.writer(view)
+    }
+
+    /// Runs `program` as of `now`, if this node may edit its keys in place.
     pub(crate) fn try_perform(
         &self,
         program: &Arc<Program>,
         number: Option<OperationNumber>,
+        is_at_one: bool,
         now: UnixMillis,
     ) -> InPlace {
-        self.has_sole_owners().then(|| self.try_call(&Call::new(program.clone()), number, now))?
+        (is_at_one || self.has_sole_owners())
+            .then(|| self.try_call(&Call::new(program.clone()), number, is_at_one, now))?
     }
 
     /// The same for a caller that has looked the command up.
-    pub(crate) fn try_call(&self, call: &Call, number: Option<OperationNumber>, now: UnixMillis) -> InPlace {
-        let view = self.cluster.glance();
-        let vnode = self.replicas.local.acceptor().owned_alone(&view, &call.keys.first()?.key)?;
-        if !call.is_small() || !share_slot(&view, call) || self.gate.delays(call) {
+    pub(crate) fn try_call(
+        &self,
+        call: &Call,
+        number: Option<OperationNumber>,
+        is_at_one: bool,
+        now: UnixMillis,
+    ) -> InPlace {
+        if self.gate.delays(call) || number.is_some_and(|it| self.check_not_ahead(it.issued).is_err()) {
             return None;
         }
-        let _locked = self.leader.lane(vnode).locks.lock_idle(vnode)?;
-        if self.leader.undo_logs.cover(vnode)
-            || number.is_some_and(|number| !self.is_first_attempt(vnode, number))
-        {
-            return None;
-        }
-        let wider;
-        let (call, decision) = match self.edit_in_place(&view, vnode, call, number, now) {
-            Some(decision) => (call, decision),
-            None => {
-                wider = self.leader.widened(call, vnode, &view, now)?;
-                (&wider, self.edit_in_place(&view, vnode, &wider, number, now)?)
-            }
-        };
-        sometimes("edit in place");
-        // It counts as a round of one operation.
-        self.metrics.atomic_in_place.inc();
-        self.metrics.atomic_rounds.inc();
-        self.metrics.atomic_led.inc();
+        let decision = self.leader.try_edit(Edit { call, number, is_at_one, origin: None }, now)?;
         call.keys.iter().for_each(|named| self.hot.invalidate(&named.key));
-        self.replicas.local.revoke_deleted(call);
-        self.bus.decided(call, None, &decision);
         Some(match decision {
             Decision::Done(output) => Ok(output),
             failed => {
@@ -85,86 +91,178 @@ impl Coordinator {
         &self,
         key: &Key,
         (expiry, condition): (Expiry, ExpiryCondition),
+        options: &RequestOptions,
         now: UnixMillis,
     ) -> InPlace {
-        let acceptor = self.replicas.local.acceptor();
-        acceptor
-            .owned_alone(&self.cluster.glance(), key)
-            .filter(|vnode| acceptor.holds_edit(*vnode, key, now))?;
-        self.try_perform(&Arc::new(expiry::program(key.clone().into(), expiry, condition)), None, now)
+        let (view, acceptor) = (self.cluster.glance(), self.replicas.local.acceptor());
+        view.vnode_of(key.as_bytes()).filter(|vnode| {
+            view.leader(*vnode) == view.my_index() && acceptor.holds_edit(*vnode, key, now)
+        })?;
+        let program = Arc::new(expiry::program(key.clone().into(), expiry, condition));
+        self.try_perform(&program, None, self.is_at_one(&program, options), now)
+    }
+}
+
+impl Leader {
+    /// Runs `edit`, unless other operations of its vnode wait. `None` if it has changed nothing.
+    pub(super) fn try_edit(&self, edit: Edit<'_>, now: UnixMillis) -> Option<Decision> {
+        let view = self.replicas.local.cluster.glance();
+        let vnode = view.vnode_of(edit.call.keys.first()?.key.as_bytes())?;
+        let _locked = self.lane(vnode).locks.lock_idle(vnode)?;
+        let authority = self.admit(&view, vnode, edit, now)?;
+        self.edit_in_place(&view, authority, edit, now).or_else(|| {
+            let call = &self.widened(edit.call, vnode, &view, now)?;
+            self.edit_in_place(&view, authority, Edit { call, ..edit }, now)
+        })
     }
 
-    /// Reads, runs, stores and publishes. It fails only for lack of memory.
-    fn edit_in_place(
+    /// Runs an edit at ONE that has had to wait, once it is the first of its vnode and no round is under way.
+    pub(super) fn try_queued(
         &self,
         view: &Arc<ClusterView>,
         vnode: Vnode,
-        call: &Call,
-        number: Option<OperationNumber>,
+        waiting: &Waiting,
         now: UnixMillis,
     ) -> Option<Decision> {
-        let local = &self.replicas.local;
+        let Waiting { operation, origin, is_at_one: true, .. } = waiting else { return None };
+        let edit = Edit {
+            call: &operation.program,
+            number: Some(operation.number),
+            is_at_one: true,
+            origin: origin.as_ref(),
+        };
+        self.edit_in_place(view, self.admit(view, vnode, edit, now)?, edit, now)
+    }
+
+    #[inline]
+    fn admit(&self, view: &ClusterView, vnode: Vnode, edit: Edit<'_>, now: UnixMillis) -> Option<Authority> {
+        let acceptor = self.replicas.local.acceptor();
+        let authority = acceptor.authority(view, vnode, edit.is_at_one, now)?;
+        // A repeat may have overtaken it, in a round of which this leader has no receipt.
+        let is_first = |number: OperationNumber| {
+            !number.is_repeat
+                && authority.term.is_none_or(|term| number.issued > term.doubted.millis())
+                && acceptor.rules_out(vnode, number)
+        };
+        let is_usual = edit.call.is_small() && share_slot(view, edit.call) && !self.undo_logs.cover(vnode);
+        (is_usual && edit.number.is_none_or(is_first)).then_some(authority)
+    }
+
+    /// Runs and counts an edit that is admitted, and wakes who waits for its keys.
+    fn edit_in_place(
+        &self,
+        view: &Arc<ClusterView>,
+        authority: Authority,
+        edit: Edit<'_>,
+        now: UnixMillis,
+    ) -> Option<Decision> {
+        let decision = self.decide_alone(view, authority, edit, now)?;
+        sometimes("edit in place");
+        // It counts as a round of one operation.
+        self.metrics.atomic_in_place.inc();
+        self.metrics.atomic_rounds.inc();
+        self.metrics.atomic_led.inc();
+        self.replicas.local.revoke_deleted(edit.call);
+        self.bus.decided(edit.call, edit.origin, &decision);
+        Some(decision)
+    }
+
+    /// Reads, runs, stores, sends and publishes. It fails only for lack of memory.
+    fn decide_alone(
+        &self,
+        view: &Arc<ClusterView>,
+        authority: Authority,
+        Edit { call, number, .. }: Edit<'_>,
+        now: UnixMillis,
+    ) -> Option<Decision> {
+        let (local, vnode, has_others) = (&self.replicas.local, authority.vnode, authority.term.is_some());
         // Owners look for a receipt under the ballots since its operation was issued.
-        let ballot = self.next_ballot(view, vnode, number.map_or(now, |number| number.issued.max(now)))?;
+        let tag = self.next_tag(view, number.map_or(now, |number| number.issued.max(now)))?;
+        let ballot = EditBallot { tag, floor: authority.floor };
         let (mut tags, mut hidden, mut is_whole) = (SmallVec::<[Option<Tag>; 1]>::new(), None, true);
+        let (mut bases, mut lacks_key) = (SmallVec::<[Option<Entry>; 1]>::new(), false);
         let mut workspace = Workspace::new(&call.keys, now, ballot.tag, |named| {
             let base = local.acceptor().base(view, vnode, &named.key, now);
             is_whole &= base.is_some();
-            let Base { entry, flushed } = base.unwrap_or_default();
+            let Base { entry, flushed, is_held } = base.unwrap_or_default();
             tags.push(entry.as_ref().map(|entry| entry.rank().tag));
             hidden = hidden.max(flushed);
+            if has_others {
+                is_whole &= !entry.as_ref().is_some_and(|entry| authority.doubts(entry));
+                lacks_key |= !is_held;
+                bases.push(entry.as_ref().filter(|it| it.value_size() > limits::PATCH_BYTES).cloned());
+            }
             entry.map(cell).unwrap_or_default()
         });
         if !is_whole {
             return None;
         }
-        workspace.must_be_brief = true;
-        workspace.raises_events = !self.bus.events().is_empty();
-        workspace.databases = self.cluster.databases();
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
-        let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
-        let decision = match Room::new(local, self.leader.quotas.get()) {
-            Some(mut room) => room.run(call, &mut workspace, run),
-            None => run(&mut workspace),
-        };
-        if needs_round(&workspace, &decision) {
+        let decision = self.run_briefly(call, &mut workspace)?;
+        if has_others && needs_others(&workspace, lacks_key && local.store.may_have_evicted()) {
             return None;
         }
         let receipt = match (number, &decision) {
             (Some(number), Decision::Done(output)) if workspace.cells().any(|(_, cell)| cell.is_changed) => {
-                Some(receipt(call, number.id, &workspace, Some(output)))
+                let mut receipt = receipt(call, number.id, &workspace, Some(output));
+                // One owner's receipt must do as the proof: there may never be a quorum of them.
+                Arc::make_mut(&mut receipt).keys.extend(has_others.then_some(COMMITTED_KEY));
+                Some(receipt)
             }
             _ => None,
         };
         let settings = view.record()?.settings();
-        let mut edits = SmallVec::<[(Key, Entry); 1]>::new();
+        let (mut edits, mut replaced) = (SmallVec::<[(Key, Entry); 1]>::new(), SmallVec::<[_; 1]>::new());
         for (place, item) in workspace.take_changes() {
             let key = &call.keys[place].key;
             edits.push((key.clone(), edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()))));
+            replaced.push(bases.get(place).and_then(Option::as_ref));
         }
-        if let Err(failed) = local.acceptor().accept_alone(view, vnode, ballot, &edits, receipt, now)? {
+        let message = match has_others && !edits.is_empty() {
+            true => Some(self.pack_edits(view, (authority, ballot), (&edits, &replaced), receipt.clone())?),
+            false => None,
+        };
+        if let Err(failed) = local.acceptor().accept_alone(view, authority, ballot, &edits, receipt, now)? {
             return Some(failed);
         }
-        if let Some(regions) = self.regions() {
+        if let Some(message) = message {
+            self.replicate(view, (vnode, ballot.tag), &message, &edits);
+        }
+        if let Some(regions) = self.regions.get() {
             edits.iter().for_each(|(key, entry)| regions.copy(key, entry));
         }
         self.bus.publish_effects(&workspace.effects.list);
         Some(decision)
     }
 
-    /// Whether a client's operation is certain not to have run.
-    fn is_first_attempt(&self, vnode: Vnode, number: OperationNumber) -> bool {
-        !number.is_repeat
-            && self.check_not_ahead(number.issued).is_ok()
-            && self.replicas.local.acceptor().rules_out(vnode, number)
+    /// Runs `call` on a thread that serves clients. `None` if it needs a round.
+    #[inline]
+    fn run_briefly(&self, call: &Call, workspace: &mut Workspace<'_>) -> Option<Decision> {
+        workspace.must_be_brief = true;
+        workspace.raises_events = !self.bus.events().is_empty();
+        workspace.databases = self.replicas.local.cluster.databases();
+        let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
+        let decision = match Room::new(&self.replicas.local, self.quotas.get()) {
+            Some(mut room) => room.run(call, workspace, run),
+            None => run(workspace),
+        };
+        (!needs_round(workspace, &decision)).then_some(decision)
     }
 
     /// A ballot above every tag that this node has seen. Where it has promised more, a round learns that.
-    fn next_ballot(&self, view: &ClusterView, vnode: Vnode, now: UnixMillis) -> Option<EditBallot> {
-        let local = &self.replicas.local;
-        let tag = local.clock.tick(now, writer(view, view.my_index()?, self.regions())?)?;
-        Some(EditBallot { tag, floor: local.store.edit_floor(vnode) })
+    pub(super) fn next_tag(&self, view: &ClusterView, now: UnixMillis) -> Option<Tag> {
+        self.replicas.local.clock.tick(now, self.writer(view)?)
     }
+
+    fn writer(&self, view: &ClusterView) -> Option<WriterId> {
+        writer(view, view.my_index()?, self.regions.get())
+    }
+}
+
+/// Whether the program has used a lock, or has acted on a miss that `may_be_eviction`: the value must not return from another owner.
+fn needs_others(workspace: &Workspace<'_>, may_be_eviction: bool) -> bool {
+    (workspace.needs_quorum() && !mutant::active("lock_in_place"))
+        || (may_be_eviction && workspace.cells().any(|(_, cell)| cell.item.is_none() && !cell.is_changed))
 }
 
 /// Whether the program was stopped for its work, has lacked keys, or exceeds what a round takes.

@@ -4,8 +4,10 @@ use super::{
     courier::Sent,
     discovery::Discovery,
     driver::Driver,
+    in_place::Edit,
     proposal::{Operation, Proposal},
     queue::{Batch, Queue, Waiting},
+    replication::Replication,
     replies::Replies,
     undo_log::UndoLogs,
     vnode_locks::VnodeLocks,
@@ -24,7 +26,7 @@ use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
 use shoal_peer::round::RoundResult;
-use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Vnode};
+use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, UnixMillis, Vnode};
 use std::{
     mem,
     sync::{Arc, OnceLock, Weak},
@@ -45,6 +47,7 @@ pub(in crate::coordinator) struct Leader {
     /// How long a round waits for an owner before it asks another.
     pub(super) hedge_after: Duration,
     pub(super) undo_logs: UndoLogs,
+    pub(in crate::coordinator) replication: Replication,
     pub(super) lanes: Box<[CachePadded<Lane>]>,
     /// For the drivers that it starts.
     itself: Weak<Self>,
@@ -106,7 +109,11 @@ impl TimeLimit for Allowance {
 }
 
 impl Leads for Leader {
-    fn lead(&self, Forwarded { program, number, origin, deadline, done }: Forwarded) {
+    fn edit_at_one(&self, call: &Call, now: UnixMillis) -> Option<Decision> {
+        self.try_edit(Edit { call, number: None, is_at_one: true, origin: None }, now)
+    }
+
+    fn lead(&self, Forwarded { program, number, is_at_one, origin, deadline, done }: Forwarded) {
         let decline = |done: Done| {
             done.call(Ok(ReplicaAnswer::Decision(Decision::Failed {
                 why: Setback::Unavailable,
@@ -125,9 +132,15 @@ impl Leads for Leader {
         }
         let bytes = program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         let operation = Operation { program: Call::new(program), number };
+        let edit =
+            Edit { call: &operation.program, number: Some(number), is_at_one, origin: origin.as_ref() };
+        if is_at_one && let Some(decision) = self.try_edit(edit, self.replicas.local.now()) {
+            return done.call(Ok(ReplicaAnswer::Decision(decision)));
+        }
         let lane = self.lane(vnode);
         let waiting = Waiting {
             operation,
+            is_at_one,
             origin,
             deadline,
             done,
@@ -174,6 +187,7 @@ impl Leader {
             quotas: OnceLock::new(),
             hedge_after,
             undo_logs: UndoLogs::default(),
+            replication: Replication::default(),
             lanes,
             itself: itself.clone(),
         })

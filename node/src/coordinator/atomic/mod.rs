@@ -4,7 +4,7 @@
 //! any node:            each -> forward: to the leader, again until there is an answer
 //! first living owner:  leader -> its lane -> queue -> discovery -> driver -> flight -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
-//! sole owner:          in_place: read -> run -> store, on the caller's task
+//! at ONE, or alone:    in_place: read -> run -> store, on the caller's task -> replication: to the other owners
 //! ```
 //!
 //! # Special cases
@@ -32,8 +32,6 @@
 //!   owners refuse a floor under their own. An owner that may have dropped a newer tombstone ignores hints of edits.
 //! - **Lost receipts:** An owner reports its *horizon*, the ballot up to which it may lack receipts. An older operation runs only
 //!   if a quorum without that owner rules it out. A restarted owner takes over its co-owners' promises, which become its horizon.
-//! - **Sole owner:** While its vnode has no round and keeps its owner, it promises and accepts in one step. Only clients' numbers
-//!   get receipts. Repeats and long programs take rounds.
 //! - **Watched keys:** `EXEC` compares revisions. A missing key has changed if its tombstone is newer than the `WATCH`, or if the
 //!   leader has dropped a newer version in the vnode.
 //! - **Patches:** An edit of a collection, or of a string above 1 KiB, travels as a *patch*, its difference from the base, if
@@ -59,6 +57,7 @@ mod patches;
 mod phase;
 mod proposal;
 mod queue;
+mod replication;
 mod replies;
 mod room;
 mod round;
@@ -88,30 +87,31 @@ use tokio::time::Instant;
 const TOO_LARGE: CoordinatorError =
     CoordinatorError::TooLarge("the arguments, the values or the answer of an atomic operation exceed 9 MiB");
 
-/// Until when an operation is attempted.
+/// Until when an operation is attempted, and at which level.
 #[derive(Clone, Copy)]
-pub(super) struct Deadline {
-    at: Instant,
+pub(super) struct Conditions {
+    deadline: Instant,
     /// Its client has set no timeout, so it may [outlast](Coordinator::outlasts) that.
     may_outlast: bool,
+    is_at_one: bool,
 }
 
-impl Deadline {
-    /// That of a client's request.
-    pub(super) fn of(options: &RequestOptions, at: Instant) -> Self {
-        Self { at, may_outlast: options.timeout.is_none() }
+impl Conditions {
+    /// Those of a client's request.
+    pub(super) fn of(options: &RequestOptions, deadline: Instant, is_at_one: bool) -> Self {
+        Self { deadline, may_outlast: options.timeout.is_none(), is_at_one }
     }
 }
 
-impl From<Instant> for Deadline {
-    fn from(at: Instant) -> Self {
-        Self { at, may_outlast: false }
+impl From<Instant> for Conditions {
+    fn from(deadline: Instant) -> Self {
+        Self { deadline, may_outlast: false, is_at_one: false }
     }
 }
 
 impl Coordinator {
-    /// Runs `program` once, at one moment between the call and its return. It takes a quorum, whatever level `options` name. A
-    /// caller that repeats operations gives each a `number`.
+    /// Runs `program` once, at one moment between the call and its return. It takes a quorum, unless the default level of edits is
+    /// ONE and `options` name no stronger one. A caller that repeats operations gives each a `number`.
     ///
     /// # Errors
     /// When no quorum answers in time; the error says whether the operation may still take effect. [`CoordinatorError::TooLate`]
@@ -173,7 +173,14 @@ impl Coordinator {
                         Err(error) => Err(error),
                     }
                 }
-                None => self.perform_by(program.clone(), number, Deadline::of(options, deadline)).await,
+                None => {
+                    self.perform_by(
+                        program.clone(),
+                        number,
+                        Conditions::of(options, deadline, self.is_at_one(&program, options)),
+                    )
+                    .await
+                }
             };
             if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
@@ -206,14 +213,14 @@ impl Coordinator {
         &self,
         program: Arc<Program>,
         number: Option<OperationNumber>,
-        deadline: impl Into<Deadline>,
+        conditions: impl Into<Conditions>,
     ) -> Result<Output, CoordinatorError> {
-        let deadline = deadline.into();
-        self.know_time(deadline.at).await?;
+        let conditions = conditions.into();
+        self.know_time(conditions.deadline).await?;
         // The frontend has tried a slow program in place.
         if self.has_sole_owners()
             && !program::is_slow(&program)
-            && let Some(performed) = self.try_perform(&program, number, self.now())
+            && let Some(performed) = self.try_perform(&program, number, false, self.now())
         {
             return performed;
         }
@@ -224,7 +231,7 @@ impl Coordinator {
         {
             Box::pin(answered).await;
         }
-        self.forward(program.clone(), number, deadline).await.and_then(output)
+        self.forward(program.clone(), number, conditions).await.and_then(output)
     }
 
     /// Has the leader decide the version of a key, for a read that has found an undecided edit.
@@ -243,7 +250,7 @@ impl Coordinator {
         &self,
         program: Arc<Program>,
         number: Option<OperationNumber>,
-        Deadline { at: deadline, may_outlast }: Deadline,
+        Conditions { deadline, may_outlast, is_at_one }: Conditions,
     ) -> Result<Decision, CoordinatorError> {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
@@ -258,7 +265,7 @@ impl Coordinator {
         }
         let mut numbering = self.numbering(&view, now);
         let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
-        Forwarding { coordinator: self, program, number, is_clients, began, deadline, may_outlast }
+        Forwarding { coordinator: self, program, number, is_clients, began, deadline, may_outlast, is_at_one }
             .run(&view, vnode)
             .await
     }

@@ -17,6 +17,8 @@ pub(super) struct Terms {
     /// The owners from which the coordinators of its operations read. Every phase waits for them, so that clients read their own writes at ONE.
     /// It waits for lagging owners, too.
     pub(super) origins: Owners,
+    /// An earlier leader may have left edits at ONE with any one owner. So the first phase waits for all that live.
+    pub(super) asks_all: bool,
     /// The owners that count as dead.
     pub(super) dead: Owners,
     /// Those that are slow or late. They are asked last.

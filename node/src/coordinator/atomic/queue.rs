@@ -14,6 +14,8 @@ const BACKLOG: u32 = 8;
 /// One attempt at an operation, and who waits for it.
 pub(super) struct Waiting {
     pub(super) operation: Operation,
+    /// It needs no quorum.
+    pub(super) is_at_one: bool,
     /// Its coordinator, if that is another node.
     pub(super) origin: Option<NodeId>,
     pub(super) deadline: Instant,
@@ -204,6 +206,7 @@ mod tests {
                     done,
                     bytes: 1,
                     expires: None,
+                    is_at_one: false,
                     _queued: VnodeLocks::new().queue(VNODE),
                 },
             );

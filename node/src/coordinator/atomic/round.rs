@@ -368,9 +368,10 @@ impl Round {
             matches!(evidence.fate(&it.program, it.number), Some(UNKNOWN | Decision::TooOld(_)))
         };
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
-        let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
+        let needs_all =
+            terms.asks_all || (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || lacks_key;
+        let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || needs_all;
         let is_possible = evidence.suffices(&phase.awaited);
         if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
         {
@@ -381,7 +382,7 @@ impl Round {
             return is_over.then(|| self.end(Err(why)));
         }
         if phase.waits_for(now, |owner| {
-            is_in_doubt || terms.origins.contains(owner) || (lacks_key && !terms.dead.contains(owner))
+            is_in_doubt || terms.origins.contains(owner) || (needs_all && !terms.dead.contains(owner))
         }) {
             return None;
         }

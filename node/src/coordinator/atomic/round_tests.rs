@@ -39,6 +39,7 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         origins: origins.into(),
         dead: Owners::new(),
         slow: Owners::new(),
+        asks_all: false,
         is_single_slot: false,
         hedge_after: HEDGE_AFTER,
         deadline: 20 * HEDGE_AFTER,

@@ -8,7 +8,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_commands::{program, replace};
-use shoal_proto::types::{Decision, Key, Output, Program, Refusal, ReplicaAnswer};
+use shoal_proto::types::{Decision, Key, Output, Program, Refusal, ReplicaAnswer, UnixMillis};
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -45,6 +45,10 @@ struct Hold {
 }
 
 impl Leads for Gate {
+    fn edit_at_one(&self, call: &program::Call, now: UnixMillis) -> Option<Decision> {
+        (!self.delays(call)).then(|| self.leader.edit_at_one(call, now))?
+    }
+
     fn lead(&self, request: Forwarded) {
         if is(&request.program, UNHOLD) {
             request.program.keys.iter().for_each(|named| self.release(&named.key, request.number.id));
@@ -150,6 +154,7 @@ mod tests {
     ) {
         let log = log.clone();
         gate.lead(Forwarded {
+            is_at_one: false,
             program: Arc::new(Program::on(Key::new(key).unwrap(), name, [])),
             number: OperationNumber { id, issued: UnixMillis(1), is_repeat: false },
             origin: None,

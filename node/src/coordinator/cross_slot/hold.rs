@@ -54,6 +54,7 @@ impl<'a> Hold<'a> {
         let (program, number) = (Arc::new(Program::on(self.key.clone(), name, [])), self.number);
         if self.view.my_index() == Some(owner) {
             return self.coordinator.leader().lead(Forwarded {
+                is_at_one: false,
                 program,
                 number,
                 origin: None,

@@ -2,6 +2,7 @@
 
 use super::Hints;
 use crate::{
+    coordinator::atomic::Leader,
     limits,
     replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
     runtime_config::RuntimeConfig,
@@ -11,10 +12,10 @@ use parking_lot::Mutex;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_peer::{
     Link, Resend, Resent,
-    batch::{Action, Answer, Change, Touch},
+    batch::{Action, Answer, Change, Edits, Touch},
 };
 use shoal_proto::types::{Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Vnode, WriteAnswer};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -29,6 +30,7 @@ pub(in crate::coordinator) struct Deliveries {
     replicas: Replicas,
     hints: Arc<Hints>,
     live: Arc<RuntimeConfig>,
+    leader: Weak<Leader>,
     lacking: mpsc::Sender<Lacking>,
     unserved: Mutex<Option<mpsc::Receiver<Lacking>>>,
 }
@@ -59,9 +61,10 @@ impl Deliveries {
         replicas: Replicas,
         hints: Arc<Hints>,
         live: Arc<RuntimeConfig>,
+        leader: Weak<Leader>,
     ) -> Self {
         let (lacking, unserved) = mpsc::channel(limits::TOUCHES_WAITING);
-        Self { replicas, hints, live, lacking, unserved: Mutex::new(Some(unserved)) }
+        Self { replicas, hints, live, leader, lacking, unserved: Mutex::new(Some(unserved)) }
     }
 
     /// Sends `change`. A failure leaves a hint, whether or not anyone waits for the outcome.
@@ -95,6 +98,10 @@ impl Deliveries {
 }
 
 impl Resend for Deliveries {
+    fn follow_up_edits(&self, node: &NodeId, edits: Edits, is_reached: bool) {
+        self.leader.upgrade().iter().for_each(|leader| leader.follow_up(node, &edits.accept, is_reached));
+    }
+
     fn follow_up(
         &self,
         node: &NodeId,
@@ -208,7 +215,9 @@ pub(super) fn in_batch<'l, 'a>(
     action: Action<'a>,
 ) -> Option<(&'l Link, Action<'a>)> {
     let bytes = match action {
-        Action::Write { value: body, .. } | Action::Query { message: body, .. } => body.len(),
+        Action::Write { value: body, .. } | Action::Query { message: body, .. } | Action::Edit(body) => {
+            body.len()
+        }
         _ => 0,
     };
     let set =

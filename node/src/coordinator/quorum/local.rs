@@ -8,15 +8,16 @@ use crate::{
     coordinator::{
         Coordinator, CoordinatorError, ExistedReply, Expiry, GetReply, RequestOptions, SetReply,
         expire::{Decision, Expire},
-        floor,
+        floor, levels,
         tags::expires_at,
     },
     metrics::Operation,
+    mutant,
     replica::{Seen, Wanted},
 };
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
-use shoal_peer::batch::{Change, Op, Touch, fence};
+use shoal_peer::batch::{Answer, Change, Op, Touch, fence};
 use shoal_proto::types::{
     Consistency, Entry, Key, Refusal, ReplicaAnswer, Tag, UnixMicros, UnixMillis, Value, Vnode,
 };
@@ -93,6 +94,41 @@ impl OwnReads<'_> {
         }
         is_shown.then_some(level)
     }
+
+    /// Whether a read of `key` is a miss that needs no other owner, because the level of misses is ONE.
+    #[inline]
+    pub(crate) fn misses(
+        &self,
+        (key, Located { vnode, .. }): (&[u8], Located),
+        options: &RequestOptions,
+        now: UnixMillis,
+    ) -> bool {
+        let (Self { coordinator, view }, mut is_miss) = (self, false);
+        let level = || options.consistency.unwrap_or_else(|| coordinator.level_by(view, Operation::Get, key));
+        let local = &coordinator.replicas.local;
+        if levels::misses_at_one(view, key, options)
+            && level() == Consistency::One
+            && view.is_owner(vnode)
+            && local.is_current(vnode, now)
+        {
+            local.read_in_place(view, (vnode, key), now, (Wanted::Nothing, false), |answer, _| {
+                is_miss = matches!(answer, Answer::Nothing { .. })
+            });
+        }
+        is_miss
+    }
+
+    /// Whether an edit of `key` needs no quorum.
+    #[inline]
+    pub(crate) fn edits_at_one(&self, key: &[u8], options: &RequestOptions) -> bool {
+        levels::edits_at_one(&self.view, key, options)
+    }
+
+    /// Whether this node leads the atomic operations on a key.
+    #[inline]
+    pub(crate) fn leads(&self, key: Located) -> bool {
+        self.view.leader(key.vnode) == self.view.my_index()
+    }
 }
 
 impl Coordinator {
@@ -126,10 +162,12 @@ impl Coordinator {
         let (entry, has_others) =
             (self.replicas.local.read_alone(&view, vnode, key, now)?, view.owners(vnode).len() > 1);
         // A miss asks one more owner, and a session all of them if it must.
-        if (entry.is_none() && has_others) || !floor.is_met_by(entry.as_ref().map(Entry::rank)) {
+        if (entry.is_none() && has_others && !levels::misses_at_one(&view, name, options))
+            || !floor.is_met_by(entry.as_ref().map(Entry::rank))
+        {
             return None;
         }
-        if has_others {
+        if has_others && entry.is_some() {
             self.samples.read(name);
         }
         Some((Found { asked: 1, answered: 1, ..Found::default() }.holding(entry), level))
@@ -151,6 +189,7 @@ impl Coordinator {
     }
 
     /// The same for a deletion, or else for a change to this `expiry`. They have to hear all owners, so only a sole owner takes them.
+    /// A leader that edits the key alone takes a deletion, too.
     #[inline]
     pub(crate) fn try_change(
         &self,
@@ -160,11 +199,15 @@ impl Coordinator {
         now: UnixMicros,
     ) -> Option<Result<ExistedReply, CoordinatorError>> {
         let view = self.cluster.glance();
-        let place = (&*view, view.vnode_of(key.as_bytes()).filter(|vnode| view.owners(*vnode).len() == 1)?);
+        let is_led = || expiry.is_none() && levels::is_led(&view, key.as_bytes(), options);
+        let place = (
+            &*view,
+            view.vnode_of(key.as_bytes()).filter(|vnode| view.owners(*vnode).len() == 1 || is_led())?,
+        );
         let operation = if expiry.is_some() { Operation::Expire } else { Operation::Delete };
         let level = options.consistency.unwrap_or_else(|| self.level_by(&view, operation, key.as_bytes()));
         let written = match expiry {
-            _ if !self.writes_alone(place, key, level) => None,
+            _ if !self.writes_alone(place, key, level, options) => None,
             None => self.write_new(place, key, level, options, now, Entry::tombstone),
             Some(expiry) => self.expire_here(
                 place,
@@ -188,14 +231,23 @@ impl Coordinator {
         now: UnixMicros,
     ) -> Option<Result<Written, CoordinatorError>> {
         let entry = |tag| Entry::live(tag, 0, expires_at(expiry, None, || now.millis()), value.clone());
-        (expiry != Expiry::Keep && self.writes_alone(place, key, level))
+        (expiry != Expiry::Keep && self.writes_alone(place, key, level, options))
             .then(|| self.write_new(place, key, level, options, now, entry))?
     }
 
     /// Whether this node's acknowledgement is all that a write needs.
     #[inline]
-    fn writes_alone(&self, (view, vnode): Place<'_>, key: &Key, level: Consistency) -> bool {
+    fn writes_alone(
+        &self,
+        (view, vnode): Place<'_>,
+        key: &Key,
+        level: Consistency,
+        options: &RequestOptions,
+    ) -> bool {
         reads_alone(view, vnode, level)
+            && (!levels::is_led(view, key.as_bytes(), options)
+                || view.leader(vnode) == view.my_index()
+                || mutant::active("write_past_leader"))
             && !view.is_changing(vnode)
             && !level.is_linearizable()
             && self.replicas.local.takes_writes(vnode)
@@ -214,7 +266,7 @@ impl Coordinator {
         entry: impl FnOnce(Tag) -> Entry,
     ) -> Option<Result<Written, CoordinatorError>> {
         self.move_past(options);
-        match self.tag_at(place.0, Some(key), options.tag, now) {
+        match self.tag_at(place.0, Some(key), options.clients_tag(), now) {
             Ok(tag) if place.0.flushes(key.as_bytes(), tag) => None,
             Ok(tag) => self.write_here(place, key, &Change::Entry(entry(tag)), level, now.millis(), true),
             Err(error) => Some(Err(error)),

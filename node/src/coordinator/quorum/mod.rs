@@ -31,7 +31,7 @@ mod samples;
 mod write;
 
 pub(crate) use batch::{Batch, Ending, Job, Kind};
-pub(super) use batch::{Found, Written};
+pub(super) use batch::{Found, StoppingLeader, Written};
 pub(super) use delivery::{Deliveries, is_late};
 pub(super) use first_owner::{EditedSlots, read_first_by};
 pub use goal::Goal;

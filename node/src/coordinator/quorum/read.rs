@@ -64,6 +64,10 @@ pub(super) struct Terms {
     pub(super) reachable: Places,
     /// Those that it hears beyond R, unless they are slow.
     pub(super) also: Places,
+    /// Those whose miss at ONE needs no second owner.
+    pub(super) believed: Places,
+    /// The leader, if it may be alone with an edit that the read has to see. It is asked first.
+    pub(super) leader: Places,
     pub(super) floor: Floor,
 }
 
@@ -392,7 +396,10 @@ impl Read {
     fn wants_another(&self) -> bool {
         let is_first = self.answered() == 1 && !self.is_slow;
         self.lacks_payload()
-            || (is_first && self.terms.required == 1 && self.found().is_none())
+            || (is_first
+                && self.terms.required == 1
+                && self.found().is_none()
+                && self.answered & self.terms.believed == 0)
             || (self.is_unmet() && (is_first || self.mode != Mode::Brief))
     }
 

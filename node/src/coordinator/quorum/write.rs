@@ -71,6 +71,8 @@ pub(super) struct Write {
     is_repeat: bool,
     /// It is a deletion, and an owner that its level does not need may have acknowledged a value alone.
     pub(super) seeks_value: bool,
+    /// The leader, if it edits the key alone. Its next edit has to build on this write, and only it knows what the write replaces.
+    pub(super) leader: Places,
     is_concluded: bool,
 }
 
@@ -144,6 +146,7 @@ impl Write {
             starting: 0,
             is_repeat,
             seeks_value: false,
+            leader: 0,
             is_concluded: false,
         }
     }
@@ -152,6 +155,9 @@ impl Write {
     pub(super) fn next(&self) -> Step {
         let lingers = |is_open: bool| is_open && !self.is_concluded && self.unheard != 0;
         if self.is_stored() {
+            if lingers(self.unheard & self.leader != 0) {
+                return Step::Linger(self.leader);
+            }
             let is_open = self.seeks_value && !self.outcome.was_live;
             return if lingers(is_open) { Step::Linger(self.unheard) } else { Step::Stored };
         }
@@ -177,8 +183,12 @@ impl Write {
     /// Counts an owner that has taken it, or holds something newer.
     #[inline]
     pub(super) fn count(&mut self, place: usize, answer: WriteAnswer) {
-        if !self.is_stored() || answer.was_live {
+        let (is_leader, was_live) = (self.leader == 1 << place, self.outcome.was_live);
+        if !self.is_stored() || answer.was_live || is_leader {
             self.outcome.count(answer);
+        }
+        if is_leader || self.stored & self.leader != 0 {
+            self.outcome.was_live = if is_leader { answer.was_live } else { was_live };
         }
         self.unheard &= !(1 << place);
         self.stored |= 1 << place;
@@ -224,6 +234,11 @@ impl Write {
         self.is_concluded = true;
     }
 
+    /// Whether its leader has told what the first attempt has replaced.
+    pub(super) fn is_exact(&self) -> bool {
+        self.stored & self.leader != 0 && !self.is_repeat
+    }
+
     pub(super) fn quorums(&self) -> Quorums {
         self.quorums
     }
@@ -234,7 +249,7 @@ impl Write {
     }
 
     #[inline]
-    fn is_stored(&self) -> bool {
+    pub(super) fn is_stored(&self) -> bool {
         self.quorums.are_met(self.stored)
     }
 }

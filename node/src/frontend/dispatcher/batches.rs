@@ -105,6 +105,7 @@ impl Dispatcher {
         self.requests.waited(kind.operation(), batch.level(number), batch.elapsed());
         match kind {
             Kind::Get | Kind::GetAndExpire => batch.got(number).map(Reply::Value),
+            Kind::Edit => batch.queried(number).map(|reply| Reply::Performed(reply.output)),
             Kind::Query => batch.queried(number).map(Reply::Queried),
             Kind::Set => batch.existed(number).map(|it| Reply::Stored(SetReply { outcome: it.outcome })),
             Kind::Delete => batch.existed(number).map(Reply::Deleted),
@@ -114,8 +115,8 @@ impl Dispatcher {
 
     /// Counts all requests of a batch, which have ended.
     pub(in crate::frontend) fn count_batch(&self, batch: &Batch<'_>) {
-        const OPERATIONS: [Operation; 4] =
-            [Operation::Get, Operation::Set, Operation::Delete, Operation::Expire];
+        const OPERATIONS: [Operation; 5] =
+            [Operation::Get, Operation::Set, Operation::Delete, Operation::Expire, Operation::Atomic];
         let mut counts = [[0; Consistency::LEVELS.len()]; OPERATIONS.len()];
         for number in 0..batch.len() {
             self.note_ending(batch, number);
@@ -130,7 +131,7 @@ impl Dispatcher {
     fn note_ending(&self, batch: &Batch<'_>, number: usize) {
         match (batch.kind(number), batch.error(number)) {
             (kind, Some(error)) => self.requests.failed(kind.operation(), failure_label(error)),
-            (Kind::Set | Kind::Delete | Kind::Expire, None) => {}
+            (Kind::Edit | Kind::Set | Kind::Delete | Kind::Expire, None) => {}
             (kind, None) => self.requests.read(kind.operation(), batch.has_found(number)),
         }
     }

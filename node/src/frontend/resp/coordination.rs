@@ -36,6 +36,12 @@ pub(super) trait Coordination: Sync {
 
     fn reaches_all_owners(&self, key: &Key) -> bool;
 
+    /// Whether an edit of `key` needs no quorum.
+    fn edits_at_one(&self, key: &Key, options: &RequestOptions) -> bool;
+
+    /// Whether `command` waits for no owner but the leader of its keys.
+    fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool;
+
     /// Waits until `wanted` other owners have all earlier writes, at most for `timeout`. Returns how many have them.
     fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> BoxFuture<'_, usize>;
 
@@ -72,6 +78,14 @@ impl Coordination for Dispatcher {
 
     fn beyond_quorum(&self, program: &Program, options: &RequestOptions) -> Option<Consistency> {
         self.coordinator.beyond_quorum(program, options)
+    }
+
+    fn edits_at_one(&self, key: &Key, options: &RequestOptions) -> bool {
+        self.coordinator.edits_at_one(key.as_bytes(), options)
+    }
+
+    fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool {
+        Dispatcher::needs_only_leader(self, command, options)
     }
 
     fn reaches_all_owners(&self, key: &Key) -> bool {

@@ -4,7 +4,7 @@
 //!
 //! | Batch | Commands | What they share |
 //! |---|---|---|
-//! | [`quorum_batch`] | plain reads and writes of any keys | one message to each owner |
+//! | [`quorum_batch`] | plain reads and writes of any keys, and edits at ONE | one message to each owner |
 //! | [`atomic_batch`] | atomic operations on different keys | one wait for their leaders |
 //! | [`same_slot`] | up to 48 edits of one slot, and `EXPIRE`s of their keys | one atomic operation |
 //!
@@ -147,6 +147,9 @@ impl<'a> Pipeline<'a> {
         let commands = plan.commands();
         let is_free = |command: &Command| match (command.key(), command.is_read()) {
             (None, _) => false,
+            (Some(key), false) if matches!(command, Command::Set(..) | Command::Delete(_)) => {
+                self.keys.admits_store(key.as_bytes())
+            }
             (_, false) => keys_of(command).all(|key| self.keys.admits_write(key)),
             (_, true) => keys_of(command)
                 .all(|key| self.keys.admits_read(key, suits_quorum_batch(plan) && self.has_open_batch())),
@@ -405,7 +408,7 @@ impl<'a> Pipeline<'a> {
         None
     }
 
-    /// Runs an atomic operation in place on a sole owner, or changes the expiry of an edit, unless that would overtake earlier edits
+    /// Runs an atomic operation in place, or changes the expiry of an edit, unless that would overtake earlier edits
     /// of its slot.
     #[inline]
     fn try_edit(
@@ -417,8 +420,13 @@ impl<'a> Pipeline<'a> {
     ) -> Option<Result<Reply, CoordinatorError>> {
         match command {
             _ if !self.same_slot.is_empty() => None,
-            Command::Perform(program, number) => dispatcher.try_edit(program, *number, now, &mut self.tally),
-            _ if dispatcher.coordinator.has_sole_owners()
+            Command::Perform(program, number) => {
+                // An atomic batch runs it in place too, and need not end for that.
+                let is_at_one =
+                    self.atomic_batch.is_empty() && dispatcher.coordinator.is_at_one(program, &terms.options);
+                dispatcher.try_edit(program, *number, is_at_one, now, &mut self.tally)
+            }
+            _ if (terms.may_overtake || dispatcher.coordinator.has_sole_owners())
                 && same_slot::may_be_edit(self.backend, command, terms) =>
             {
                 dispatcher.try_edit_expiry(command, &terms.options, now, &mut self.tally)

@@ -48,6 +48,8 @@ pub(super) struct Terms {
     pub(super) is_batchable: bool,
     /// It is an operation in a single-slot database: it overlaps nothing, and may join any neighbours.
     pub(super) is_ordered: bool,
+    /// It needs only the leader of its keys, and tells no other client of earlier commands. So it need not wait for those on other keys.
+    pub(super) may_overtake: bool,
     /// The program may compute for milliseconds.
     pub(super) is_slow: bool,
     /// What an ordinary database would do. It stands in for such an operation whose values or answer turn out too large.
@@ -118,6 +120,7 @@ impl Plan {
             mute: false,
             is_batchable: false,
             is_ordered: false,
+            may_overtake: false,
             is_slow: false,
             plain: None,
             name: "",

@@ -82,6 +82,14 @@ impl Coordination for NoCoordinator {
         None
     }
 
+    fn edits_at_one(&self, _: &Key, _: &RequestOptions) -> bool {
+        false
+    }
+
+    fn needs_only_leader(&self, _: &Command, _: &RequestOptions) -> bool {
+        false
+    }
+
     fn reaches_all_owners(&self, _: &Key) -> bool {
         false
     }

@@ -44,6 +44,9 @@ impl Acceptor<'_> {
             return self.check_fence(check, vnode).map(|_| self.inquire(vnode));
         }
         let view = self.admit_round(check, vnode, ballot, keys.iter().map(|(key, _)| key))?;
+        if self.lanes.promises(vnode).is_leased(vnode, ballot.tag, ballot.tag.millis()) {
+            return Err(Refusal::Outbid(ballot));
+        }
         let votes = self.local.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
         let (lanes, promise) = (self.lanes, Promise { votes, copies, ..Promise::default() });
@@ -134,7 +137,7 @@ impl Acceptor<'_> {
     }
 
     /// The edits that the patches of a round stand for.
-    fn patched(&self, accept: &Accept, now: UnixMillis) -> Result<Vec<(Key, Entry)>, Refusal> {
+    pub(super) fn patched(&self, accept: &Accept, now: UnixMillis) -> Result<Vec<(Key, Entry)>, Refusal> {
         if accept.patches.is_empty() {
             return Ok(Vec::new());
         }

@@ -1,15 +1,18 @@
 //! Divides the vnodes into *lanes*, each on a core of its own. Rounds in different lanes share no lock.
 
 use super::{
-    Promises,
+    LeaderLease, Promises,
     outputs::{LargeOutputs, is_large_output},
     receipt_log::CHUNK_BYTES,
 };
 use crate::limits;
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
-use shoal_proto::types::{Accept, Receipt, Tag, UnixMillis, Vnode};
-use std::{collections::VecDeque, sync::Arc};
+use shoal_proto::types::{Accept, Receipt, Tag, UnixMillis, Vnode, WriterId};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 /// This owner's locks and promises.
 #[derive(Debug)]
@@ -18,6 +21,8 @@ pub(crate) struct Lanes {
     /// The lane of each full chunk of receipts, the oldest first. So one busy lane can use the room of all.
     full_chunks: Mutex<VecDeque<usize>>,
     large_outputs: Mutex<LargeOutputs>,
+    /// The last lease that each leader has asked for, with its name. It is taken before the locks of a lane.
+    pub(super) leader_leases: Mutex<BTreeMap<WriterId, (Tag, LeaderLease)>>,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +40,12 @@ pub(in crate::replica) fn lane_of(vnode: Vnode, lanes: usize) -> usize {
 impl Lanes {
     pub(in crate::replica) fn new(count: usize) -> Self {
         let each = (0..count).map(|_| CachePadded::default()).collect();
-        Self { each, full_chunks: Mutex::default(), large_outputs: Mutex::default() }
+        Self {
+            each,
+            full_chunks: Mutex::default(),
+            large_outputs: Mutex::default(),
+            leader_leases: Mutex::default(),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -5,18 +5,21 @@
 //! - `acceptor`: the two phases, prepare and accept
 //! - `witness`: both phases in one message
 //! - `staging`: edits of several keys
-//! - `sole_owner`: edits that need no other owner
+//! - `in_place`: edits that wait for no other owner
+//! - `leadership`: the leases that allow them
 //! - `batch`: unpacks the messages of rounds from a batch
 //!
 //! It remembers in `promises`, `transactions`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
 
 mod acceptor;
 mod batch;
+mod in_place;
 mod lanes;
+mod leader_lease;
+mod leadership;
 mod outputs;
 mod promises;
 mod receipt_log;
-mod sole_owner;
 mod staging;
 #[cfg(test)]
 mod tests;
@@ -24,11 +27,12 @@ mod transactions;
 mod witness;
 
 pub(crate) use acceptor::FenceCheck;
+pub(crate) use in_place::{Authority, Base};
 pub(super) use lanes::{Lanes, lane_of};
+pub(crate) use leader_lease::LeaderLease;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub use promises::Promises;
-pub(crate) use promises::precedes;
-pub(crate) use sole_owner::Base;
+pub(crate) use promises::{Term, precedes};
 pub(crate) use transactions::COMMITTED_KEY;
 pub(crate) use witness::{OwnPromise, is_calm};
 

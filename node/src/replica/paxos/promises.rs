@@ -1,5 +1,9 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
+mod leases;
+
+pub(crate) use leases::Term;
+
 use super::{
     outputs::ReceiptRoom,
     receipt_log::{Place, ReceiptLog},
@@ -42,6 +46,12 @@ struct VnodePromises {
     accepted: Option<Tag>,
     /// Ascending by the ballot that they were accepted under.
     receipts: VecDeque<Place>,
+    /// The last leader lease that this owner has granted to another.
+    granted: Option<leases::Granted>,
+    /// This node's own term as the leader.
+    term: Option<Term>,
+    /// The lease of each other owner for that term.
+    leases: Vec<super::LeaderLease>,
 }
 
 impl Promises {
@@ -80,9 +90,7 @@ impl Promises {
             }
         }
         self.raise(vnode, ballot);
-        let state = self.of(vnode);
-        let before = state.round.replace(ballot.tag);
-        state.rival_round = before.filter(|it| it.writer() != ballot.tag.writer()).or(state.rival_round);
+        self.of(vnode).note_round(ballot.tag);
         Ok(())
     }
 
@@ -263,6 +271,11 @@ impl Promises {
 }
 
 impl VnodePromises {
+    fn note_round(&mut self, ballot: Tag) {
+        let before = self.round.replace(ballot);
+        self.rival_round = before.filter(|it| it.writer() != ballot.writer()).or(self.rival_round);
+    }
+
     /// The log has dropped its oldest receipt, which has this ballot.
     fn drop_oldest(&mut self, ballot: Tag) {
         self.receipts.pop_front();

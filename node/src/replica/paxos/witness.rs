@@ -108,6 +108,7 @@ impl Acceptor<'_> {
         self.local.votes(prepare.vnode)
             && (promises.transactions.unfinished(prepare.vnode).is_none()
                 || mutant::active("witness_any_transaction"))
+            && !promises.is_leased(prepare.vnode, prepare.ballot.tag, prepare.ballot.tag.millis())
             && (has_versions || mutant::active("witness_any_version"))
             && (promises.lacks_receipts(prepare) || mutant::active("witness_any_operation"))
     }

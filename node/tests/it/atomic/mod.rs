@@ -4,6 +4,7 @@ mod blocked_clients;
 mod collections;
 mod coordinators;
 mod cross_slot;
+mod edits_at_one;
 mod faults;
 mod grpc;
 mod interrupted_pops;

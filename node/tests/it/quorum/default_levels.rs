@@ -14,15 +14,18 @@ use redis::aio::MultiplexedConnection;
 use shoal_client::{CallOptions, Client, ClientConfig, Key, Value};
 
 /// Runs the command `shoal`, and returns its exit code and what it has printed.
-async fn shoal(cluster: &TestCluster, line: &str) -> (Option<i32>, String) {
+pub(crate) async fn shoal(cluster: &TestCluster, line: &str) -> (Option<i32>, String) {
     let node = cluster.nodes[0].config.listen.grpc.to_string();
     let said = run(&Vec::from_iter(line.split(' ').chain(["--node", &node])), b"").await;
     (said.code, [said.text(), &said.stderr].concat())
 }
 
-async fn set(cluster: &TestCluster, line: &str) {
+pub(crate) async fn set(cluster: &TestCluster, line: &str) {
     let (code, said) = shoal(cluster, line).await;
-    assert!(code == Some(0) && said.contains("adopted by 3 of 3"), "{line}: {said}");
+    assert!(
+        code == Some(0) && said.contains(&format!("adopted by {0} of {0}", cluster.nodes.len())),
+        "{line}: {said}"
+    );
 }
 
 /// The level that `command` has met.

@@ -7,7 +7,7 @@ mod batches;
 mod cache;
 mod client_tags;
 mod clocks;
-mod default_levels;
+pub(crate) mod default_levels;
 mod expiry;
 mod hiccups;
 mod hints;

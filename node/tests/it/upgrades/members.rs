@@ -46,6 +46,13 @@ async fn nodes_of_both_releases_join_and_leave_and_a_dead_one_is_removed() {
     }
     let load = Load::start(&[processes.listen[0].resp, processes.listen[2].resp], 4, 3);
     load.goes_on().await;
+    let upgraded = processes.listen[2].grpc.to_string();
+    eventually("edits at ONE are refused", async || {
+        let said = run(&["level", "set", "--database", "0", "--async", "--node", &upgraded], b"").await;
+        assert_ne!(said.code, Some(0), "{}", said.text());
+        said.stderr.contains("runs an older one")
+    })
+    .await;
 
     change(&processes, 0, "join", 3).await;
     change(&processes, 2, "join", 4).await;

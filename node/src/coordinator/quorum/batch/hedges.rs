@@ -47,6 +47,11 @@ impl Driver<'_, '_> {
         let (links, vnode) = (self.links(), self.request.vnode);
         let (view, owners) = (links.view(), links.view().owners(vnode));
         let is_own = |place: usize| Some(owners[place]) == view.my_index();
+        if let Some(place) =
+            each_place(among & self.needed_leader()).find(|place| view.is_ready(owners[*place]))
+        {
+            return Some(Choice { place, owner: owners[place], is_own: is_own(place), timeout: None });
+        }
         let own = each_place(among).find(|place| is_own(*place));
         if let Some(place) = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind()) {
             return Some(Choice { place, owner: owners[place], is_own: true, timeout: None });
@@ -108,7 +113,7 @@ impl Driver<'_, '_> {
         let (Stage::Reading(read), elapsed) = (&self.request.stage, self.batch.elapsed) else { return };
         let (late, now) = (self.late_owners(self.follows_edit()), self.batch.began + elapsed);
         let late = places_of(self.view().owners(self.request.vnode), |owner| late.is_late(owner, now));
-        if let among @ 1.. = read.stand_ins(late)
+        if let among @ 1.. = read.stand_ins(late & !read.terms.leader)
             && elapsed.saturating_sub(self.request.wake) <= TIMER_SLACK
             && self.batch.coordinator.may_add()
         {
@@ -139,6 +144,12 @@ impl Driver<'_, '_> {
         if matches!(self.request.stage, Stage::Reading(_)) {
             self.wake_after(pause);
         }
+    }
+
+    /// See [`Terms::leader`](crate::coordinator::quorum::read::Terms::leader).
+    #[inline]
+    fn needed_leader(&self) -> Places {
+        if let Stage::Reading(read) = &self.request.stage { read.terms.leader } else { 0 }
     }
 
     /// Whether this node has lately coordinated an edit of the key. Its rounds have waited only for the first owner.

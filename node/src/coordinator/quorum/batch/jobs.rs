@@ -43,6 +43,8 @@ pub(crate) enum Job {
     Exists,
     /// Runs a command that reads this one key.
     Query(Arc<Program>),
+    /// Runs an atomic operation at ONE, whose first key this is.
+    Edit(Arc<Program>),
     Set(Value, Expiry),
     Delete,
     Expire(Expire),
@@ -68,6 +70,8 @@ pub(super) struct History {
     was_live: bool,
     /// The write leaves the expiry as it was, which is no event.
     keeps_expiry: bool,
+    /// A change of expiry needs no quorum if it turns out to be an edit. Only the leader's copy counts then.
+    pub(super) is_at_one: bool,
 }
 
 impl Job {
@@ -107,6 +111,7 @@ impl Driver<'_, '_> {
         match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
             Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
+            Job::Edit(program) => self.edit(program.clone()),
             Job::Set(value, expiry) => {
                 let (place, level) = ((self.view(), self.request.vnode), self.request.level);
                 let set = (&self.owned_key(), value, *expiry);
@@ -139,6 +144,7 @@ impl Driver<'_, '_> {
         let level = match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => level(Operation::Get),
             Job::Set(..) | Job::Store(_) => level(Operation::Set),
+            Job::Edit(_) => Consistency::One,
             Job::Delete => {
                 history.may_degrade = chosen(Operation::Delete).is_none();
                 level(Operation::Delete)
@@ -148,9 +154,11 @@ impl Driver<'_, '_> {
                     Some(_) => chosen(Operation::Expire).unwrap_or(Consistency::Quorum),
                     None => level(Operation::Expire),
                 };
+                history.is_at_one =
+                    write == Consistency::One && levels::edits_at_one(view, key, &self.request.options);
                 history.read_level = Some(match if expire.reads { level(Operation::Get) } else { write } {
                     // The read then spreads what it finds, so that the atomic operation builds on it.
-                    Consistency::One if expire.is_conditional() => Consistency::Quorum,
+                    Consistency::One if expire.is_conditional() && !history.is_at_one => Consistency::Quorum,
                     level => level,
                 });
                 write
@@ -308,7 +316,7 @@ impl Driver<'_, '_> {
     #[inline]
     fn find_tag(&mut self) {
         let level = self.request.level;
-        match (level.is_linearizable(), self.request.options.tag) {
+        match (level.is_linearizable(), self.request.options.clients_tag()) {
             (true, Some(_)) => self.fail(level, CoordinatorError::TagUnusable { level }),
             (true, None) if !mutant::active("one_phase_linearizable") => self.begin_read(),
             _ => self.write_new(),
@@ -319,8 +327,12 @@ impl Driver<'_, '_> {
     fn write_new(&mut self) {
         let (coordinator, key) = (self.batch.coordinator, self.owned_key());
         coordinator.move_past(&self.request.options);
-        let tag = match coordinator.tag_at(self.view(), Some(&key), self.request.options.tag, self.batch.now)
-        {
+        let tag = match coordinator.tag_at(
+            self.view(),
+            Some(&key),
+            self.request.options.clients_tag(),
+            self.batch.now,
+        ) {
             Ok(tag) => tag,
             Err(error) => return self.fail(self.request.level, error),
         };
@@ -341,6 +353,10 @@ impl Driver<'_, '_> {
         let mut touch = match expire.decide(&found, has_unasked, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
             Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),
+            // The leader may have a value that this copy lacks so far.
+            Ok(Decision::Nothing) if self.request.history.is_at_one && !found.is_collection => {
+                return self.expire_atomically(expire, &found);
+            }
             Ok(Decision::Nothing) => return self.end_read(found),
             Err(error) => return self.fail(self.request.level, error),
         };
@@ -364,6 +380,10 @@ impl Driver<'_, '_> {
     }
 
     fn expire_atomically(&mut self, expire: Expire, found: &Found) {
+        if self.request.history.is_at_one {
+            return self.edit(expire.program(self.owned_key(), found.key_expiry(), self.batch.now.millis()));
+        }
+
         let (coordinator, key, deadline) = (self.batch.coordinator, self.owned_key(), self.deadline());
         let read = coordinator.read_outcome(found, self.read_level(), &self.request.options);
         let options = RequestOptions { consistency: Some(self.request.level), ..self.request.options };
@@ -387,8 +407,8 @@ impl Driver<'_, '_> {
                 return self.find_tag();
             }
             (Job::Delete, Ok(_))
-                if !history.is_repeated
-                    && !history.is_degraded
+                // A later write of its connection may be under way, if it has waited only for its leader.
+if !history.is_repeated && (writing.attempt.leader == 0 || level != Consistency::One) && !history.is_degraded
                     && is_outranked_by_value(&result, level, options) =>
             {
                 sometimes("deletion repeated above a value");
@@ -411,7 +431,7 @@ impl Driver<'_, '_> {
                 return self.end(Stage::Found(Found::default()));
             }
             (Job::Expire(expire), Ok(WriteOutcome { superseded_by: Some(winner), asked, answered, .. }))
-                if winner.ballot().is_some() =>
+                if winner.ballot().is_some() || history.is_at_one =>
             {
                 let (version, asked, answered) = (Some(writing.change.rank()), *asked, *answered);
                 return self
@@ -436,9 +456,9 @@ impl Driver<'_, '_> {
     }
 
     #[inline]
-    fn acknowledge(&mut self, Writing { key, change, .. }: &Writing, mut outcome: WriteOutcome) {
+    fn acknowledge(&mut self, Writing { key, change, attempt, .. }: &Writing, mut outcome: WriteOutcome) {
         let (coordinator, history, job) = (self.batch.coordinator, &self.request.history, &self.request.job);
-        outcome.was_live |= history.was_live;
+        outcome.was_live |= history.was_live && !attempt.is_exact();
         match job {
             // The version does not show that its expiry is old.
             Job::Set(..) if history.keeps_expiry => coordinator.bus.notify(KeyEvent::SET, key.as_bytes()),

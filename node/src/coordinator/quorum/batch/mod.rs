@@ -4,12 +4,14 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order, and `replies` hands out the results.
+//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order,
+//! `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
 //!
 //! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
 //! same way. A query that scans more than 1 MiB runs on a further thread, and a long reply is encoded in slices. A value on flash
 //! is loaded while its request waits (`quorum/batch/flash.rs`, `replica/postponed.rs`).
 
+mod edits;
 mod flash;
 mod hedges;
 mod jobs;
@@ -19,6 +21,7 @@ mod reads;
 mod replies;
 mod writes;
 
+pub(in crate::coordinator) use edits::StoppingLeader;
 pub(crate) use jobs::Job;
 pub(crate) use replies::{Ending, Kind};
 pub(in crate::coordinator) use replies::{Found, Written};
@@ -27,7 +30,7 @@ use super::{backoff::LONGEST_PAUSE, read::Read};
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Located, RequestOptions},
     limits,
-    replica::Links,
+    replica::{Links, ReplicaError},
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use shoal_membership::{
@@ -35,7 +38,7 @@ use shoal_membership::{
     hooks::{crash_point, sometimes},
 };
 use shoal_peer::{Awaited, batch::fence};
-use shoal_proto::types::{Consistency, Key, Output, UnixMicros, Value, Vnode};
+use shoal_proto::types::{Consistency, Key, Output, Program, UnixMicros, Value, Vnode};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use writes::Writing;
@@ -116,12 +119,14 @@ enum Name {
 enum Stage {
     Reading(Read),
     Writing(Box<Writing>),
+    /// It waits for the leader that runs this program.
+    Editing(Arc<Program>),
     /// It tries again at its timer: this write, or else its read.
     Paused(Option<Box<Writing>>),
     /// It waits for a task.
     Busy,
     Found(Found),
-    /// Another node has run its query.
+    /// Another node has run its query, or the leader its edit.
     Queried,
     Written(Written),
     Failed(Box<CoordinatorError>),
@@ -272,6 +277,17 @@ impl<'a> Batch<'a> {
         self.requests[number].is_waiting()
     }
 
+    /// Whether a value or a tombstone has met its level, and waits only for its leader. Later plain writes of the key outrank it.
+    #[inline]
+    pub(crate) fn is_stored(&self, number: usize) -> bool {
+        let Request { job: Job::Set(..) | Job::Delete, stage: Stage::Writing(writing), .. } =
+            &self.requests[number]
+        else {
+            return false;
+        };
+        writing.attempt.leader != 0 && writing.attempt.is_stored()
+    }
+
     /// Waits until all requests have ended.
     pub(crate) async fn settle(&mut self) {
         while self.is_waiting() {
@@ -325,6 +341,7 @@ impl<'a> Batch<'a> {
                 let mut driver = self.driver(asked.request.into());
                 match driver.request.stage {
                     Stage::Reading(_) if driver.awaits(asked) => driver.on_read_answer(asked, answer),
+                    Stage::Editing(_) if driver.awaits(asked) => driver.on_edit_answer(answer),
                     _ => driver.on_write_answer(asked, answer, || landed.resent(place)),
                 }
             }
@@ -414,7 +431,10 @@ impl Request {
 
     #[inline]
     fn is_running(&self) -> bool {
-        matches!(self.stage, Stage::Reading(_) | Stage::Writing(_) | Stage::Paused(_) | Stage::Busy)
+        matches!(
+            self.stage,
+            Stage::Reading(_) | Stage::Writing(_) | Stage::Editing(_) | Stage::Paused(_) | Stage::Busy
+        )
     }
 }
 
@@ -438,6 +458,13 @@ impl<'a> Driver<'_, 'a> {
     #[inline]
     fn owned_key(&self) -> Key {
         self.request.key.to_key(&self.batch.bytes)
+    }
+
+    /// The place of the leader among the owners of its key.
+    #[inline]
+    fn leader(&self) -> super::Places {
+        let leader = self.view().leader(self.request.vnode);
+        super::places_of(self.view().owners(self.request.vnode), |owner| Some(owner) == leader)
     }
 
     fn deadline(&self) -> Instant {
@@ -495,6 +522,7 @@ impl<'a> Driver<'_, 'a> {
         match &mut self.request.stage {
             Stage::Reading(_) => self.on_read_timer(),
             Stage::Writing(_) => self.on_write_timer(),
+            Stage::Editing(_) => self.on_edit_answer(Err(ReplicaError::Timeout)),
             Stage::Paused(writing) => {
                 let writing = writing.take();
                 self.try_again(writing);

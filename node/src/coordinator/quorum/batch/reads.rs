@@ -3,7 +3,7 @@
 use super::{Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, writes::Writing};
 use crate::{
     coordinator::{
-        CoordinatorError, Plan, floor,
+        CoordinatorError, Plan, floor, levels,
         quorum::{
             Places, above_all,
             delivery::{in_batch, is_late},
@@ -55,13 +55,41 @@ impl Driver<'_, '_> {
         if !job.reads_for_tag() {
             terms.floor = floor(view, self.key(), &self.request.options);
         }
+        let is_led = self.follow_edit_levels(&mut terms);
         // Where writes take less than a quorum, any one owner may be alone with the version that a change has to build on.
-        if job.builds_on_read() && coordinator.writes_to_minority(view, self.key(), &self.request.options) {
+        if job.builds_on_read()
+            && !is_led
+            && coordinator.writes_to_minority(view, self.key(), &self.request.options)
+        {
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
         }
         self.request.payload = Payload::None;
         self.enter(Stage::Reading(Read::new(terms, mode)));
         self.proceed_read();
+    }
+
+    /// Adds what the levels of edits and misses mean for a read. Returns whether the leader of its key edits alone.
+    #[inline]
+    fn follow_edit_levels(&self, terms: &mut Terms) -> bool {
+        let (view, vnode, vnodes) =
+            (self.view(), self.request.vnode, &self.batch.coordinator.replicas.local.vnodes);
+        let levels = levels::of_edits(view, self.key(), &self.request.options);
+        let is_led = levels.edit == Some(Consistency::One);
+        if self.request.history.is_at_one && !terms.is_binding {
+            // The leader checks a change of expiry, whichever copy it was decided on.
+            terms.believed = terms.reachable;
+            return true;
+        }
+        let needs_newest = is_led && (terms.required > 1 || self.request.job.builds_on_read());
+        if needs_newest || vnodes.lag.concerns(vnode, self.batch.now.millis()) {
+            terms.leader = self.leader();
+        }
+        if levels.miss == Some(Consistency::One) {
+            terms.believed = places_of(view.owners(vnode), |it| {
+                if Some(it) == view.my_index() { !vnodes.is_behind() } else { view.is_ready(it) }
+            });
+        }
+        is_led
     }
 
     /// Takes the steps of its read until that waits or ends.

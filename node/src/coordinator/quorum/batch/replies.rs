@@ -40,6 +40,7 @@ pub(crate) enum Kind {
     Get,
     Exists,
     Query,
+    Edit,
     Set,
     Delete,
     Expire,
@@ -100,6 +101,7 @@ impl Kind {
         match self {
             Self::Get | Self::Exists | Self::Query => Operation::Get,
             Self::Set => Operation::Set,
+            Self::Edit => Operation::Atomic,
             Self::Delete => Operation::Delete,
             Self::Expire | Self::GetAndExpire => Operation::Expire,
         }
@@ -113,6 +115,7 @@ impl Job {
             Self::Get(_) | Self::Entry => Kind::Get,
             Self::Exists | Self::Version => Kind::Exists,
             Self::Query(_) => Kind::Query,
+            Self::Edit(_) => Kind::Edit,
             Self::Set(..) | Self::Store(_) => Kind::Set,
             Self::Delete => Kind::Delete,
             Self::Expire(expire) if expire.reads => Kind::GetAndExpire,
@@ -219,7 +222,7 @@ impl Batch<'_> {
         Ok(self.shared.coordinator.get_reply(self.found(number)?, level, &options))
     }
 
-    /// Takes the reply to a query.
+    /// Takes the reply to a query or an edit.
     pub(crate) fn queried(&mut self, number: usize) -> Result<QueryReply, CoordinatorError> {
         let (coordinator, request) = (self.shared.coordinator, &mut self.requests[number]);
         let outcome = match &request.stage {

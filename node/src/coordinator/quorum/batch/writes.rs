@@ -3,7 +3,7 @@
 use super::{Asked, Driver, Found, Stage};
 use crate::{
     coordinator::{
-        CoordinatorError, Plan, RequestOptions, order_timeout,
+        CoordinatorError, Plan, RequestOptions, levels, order_timeout,
         quorum::{
             Places,
             delivery::{Address, in_batch},
@@ -88,8 +88,12 @@ impl Driver<'_, '_> {
             None => Quorums::new(required, owners.len()),
         };
         writing.attempt = Write::new(quorums.for_user(), std::mem::replace(&mut writing.is_sent, true));
-        writing.attempt.seeks_value =
-            version.dead && coordinator.writes_to_minority(view, self.key(), &RequestOptions::default());
+        if levels::is_led(view, self.key(), &self.request.options) {
+            writing.attempt.leader = self.leader();
+        }
+        writing.attempt.seeks_value = version.dead
+            && writing.attempt.leader == 0
+            && coordinator.writes_to_minority(view, self.key(), &RequestOptions::default());
         writing.lingers = false;
         self.spread(writing);
     }
@@ -122,10 +126,15 @@ impl Driver<'_, '_> {
     fn send(&mut self, writing: &mut Writing, holders: &[u16], places: Places) -> bool {
         let (coordinator, vnode, now) = (self.batch.coordinator, self.request.vnode, self.batch.now.millis());
         let (is_above_one, left) = (self.write_level() != Consistency::One, self.left());
-        let (is_awaited, is_repair) = (writing.attempt.next() != Step::Stored, writing.repairs.is_some());
-        let mut is_stale = false;
+        let awaited = match writing.attempt.next() {
+            Step::Stored => 0,
+            Step::Linger(unheard) => unheard,
+            _ => Places::MAX,
+        };
+        let (is_repair, mut is_stale) = (writing.repairs.is_some(), false);
         for place in each_place(places) {
-            let (owner, asked) = (holders[place], self.asked(place, false));
+            let (owner, asked, is_awaited) =
+                (holders[place], self.asked(place, false), awaited & 1 << place != 0);
             let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
             let (view, Writing { key, change, .. }) = (links.view(), &*writing);
             let action = change.action(is_above_one).filter(|_| !is_repair);
@@ -281,8 +290,8 @@ impl Driver<'_, '_> {
         let stalled = late.stalled_for(living, self.batch.began + self.batch.elapsed);
         let mut patience = order_timeout(self.left());
         let Stage::Writing(writing) = &mut self.request.stage else { return };
-        let is_deletion = writing.attempt.answered() > 0;
-        if is_deletion {
+        let is_stored = writing.attempt.answered() > 0;
+        if is_stored {
             patience = patience.min(coordinator.config.read_patience);
         }
         if !may_answer || stalled >= patience {

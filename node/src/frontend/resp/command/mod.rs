@@ -132,7 +132,9 @@ fn try_prepare(
             Handled::ChangeUsers(change) => return Ok(Prepared::ChangeUsers(Box::new(change))),
         },
     };
-    if session.is_single_slot && single_slot::lead(frontend, session, (row, &request), &options, &mut plan)? {
+    if session.is_single_slot
+        && single_slot::lead(frontend, session, (row, &request), &mut options, &mut plan)?
+    {
         is_placed = false;
     }
     if let Some(identity) = session.identity.as_ref().filter(|it| !it.is_unchecked()) {
@@ -143,6 +145,10 @@ fn try_prepare(
         plan.relocate(session.keyspace)?;
     }
     options = frontend.coordination().options_of(session.identity.as_ref(), plan.commands(), options);
+    let is_at_one = plan.commands().iter().all(|it| frontend.coordination().needs_only_leader(it, &options));
+    // A blocking command has no other level than that of its edit.
+    plan.terms.options = plan.terms.options.editing_at_one(is_at_one);
+    plan.terms.may_overtake = is_at_one && !announces(row) && !session.is_single_slot;
     if row.has(STREAM)
         && let Some(blocking) = stream::prepare(frontend, session, row, &mut plan)?
     {
@@ -173,6 +179,12 @@ fn try_prepare(
     plan.terms.is_ordered = session.is_single_slot && plan.program().is_some();
     plan.terms.is_slow = plan.any_program().is_some_and(|program| program::is_slow_as(Some(row), program));
     Ok(Prepared::Plan(plan.named(row.head, options)))
+}
+
+/// Whether clients use such a command to tell others of their earlier writes, as when they store a job and then enqueue it.
+pub(super) fn announces(row: Row) -> bool {
+    use table::flags::{LIST, SCRIPTING, SORTED_SET};
+    row.has(LIST | SORTED_SET | STREAM | SCRIPTING)
 }
 
 /// Whether `MONITOR` may show a request, unless it is refused.

@@ -23,7 +23,7 @@ pub(super) fn lead(
     frontend: &RespFrontend,
     session: &Session,
     (row, request): (Row, &Request),
-    options: &RequestOptions,
+    options: &mut RequestOptions,
     plan: &mut Plan,
 ) -> Result<bool, CommandError> {
     if let Commands::One(Command::Perform(program, _)) = &mut plan.commands {
@@ -32,8 +32,11 @@ pub(super) fn lead(
         }
         return Ok(false);
     }
-    if !row.runs_in_programs() || session.with_outcome || !wants_order(frontend, session, row, options, plan)?
-    {
+    if !row.runs_in_programs() || session.with_outcome {
+        return Ok(false);
+    }
+    let is_at_one = is_at_one(frontend, session, options, plan)?;
+    if !is_at_one && !wants_order(frontend, session, row, options, plan)? {
         return Ok(false);
     }
     let arguments = request.to_vec();
@@ -49,6 +52,10 @@ pub(super) fn lead(
         && key_bytes <= limits::ROUND_KEY_BYTES
         && program.bytes() <= limits::ATOMIC_BYTES - limits::ROUND_KEY_BYTES / 4;
     if fits {
+        if !is_at_one {
+            *options = options.editing_at_one(false);
+        }
+
         let led = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
         let plain = std::mem::replace(plan, led);
         // One string always fits an operation.
@@ -63,6 +70,27 @@ pub(super) fn lead(
 fn anchor(program: &mut Program) -> Result<(), CommandError> {
     program.keys.push(Key::new("")?.into());
     Ok(())
+}
+
+/// Whether both `plan` and the edits of its key are at ONE. The leader then runs it in place, as a primary of Redis would.
+fn is_at_one(
+    frontend: &RespFrontend,
+    session: &Session,
+    options: &RequestOptions,
+    plan: &Plan,
+) -> Result<bool, CommandError> {
+    let Some((operation, name)) = plan.commands().first().and_then(|it| it.operation().zip(it.key())) else {
+        return Ok(false);
+    };
+    let (key, coordination) = (session.keyspace.key(name.as_bytes())?, frontend.coordination());
+    let is_strict_user = session
+        .identity
+        .as_ref()
+        .and_then(|it| it.levels())
+        .is_some_and(|it| it.read.max(it.write).max(it.delete) > Some(Consistency::One));
+    Ok(coordination.edits_at_one(&key, options)
+        && !is_strict_user
+        && coordination.level_of(operation, &key, options) == Some(Consistency::One))
 }
 
 /// A request keeps its plain path if it names another level than `LINEARIZABLE`, or its namespace one that is no quorum.

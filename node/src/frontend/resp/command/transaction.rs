@@ -105,8 +105,10 @@ pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     (session.command, session.transaction) = ("EXEC", Phase::None);
     match chosen.inspect_err(|_| transaction.clear())? {
         Some((program, step)) => {
-            let level = step.needs_all_owners.then_some(Consistency::All);
-            ask(context, ("EXEC", level), program, move |context, answer| conclude(context, &step, answer))
+            let consistency = step.needs_all_owners.then_some(Consistency::All);
+            let options = RequestOptions { consistency, ..RequestOptions::default() }
+                .editing_at_one(step.is_at_one == Some(true));
+            ask(context, ("EXEC", options), program, move |context, answer| conclude(context, &step, answer))
         }
         None => begin_array(context),
     }
@@ -157,15 +159,12 @@ pub(in crate::frontend::resp) fn tell_output(
 /// Has `program` run before anything else of the connection, and lets `then` answer the client.
 pub(super) fn ask(
     context: &mut Context<'_>,
-    (name, consistency): (&'static str, Option<Consistency>),
+    (name, options): (&'static str, RequestOptions),
     program: Program,
     then: impl FnOnce(&mut Context<'_>, Answer) + Send + Sync + 'static,
 ) {
     let plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
-    let plan = Plan {
-        tracked: context.session.keeps_copies(),
-        ..plan.named(name, RequestOptions { consistency, ..RequestOptions::default() })
-    };
+    let plan = Plan { tracked: context.session.keeps_copies(), ..plan.named(name, options) };
     // A command of a running transaction may ask, too.
     let phase = std::mem::replace(&mut context.session.transaction, Phase::Asking);
     context.transaction.question =

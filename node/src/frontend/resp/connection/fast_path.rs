@@ -1,17 +1,17 @@
 //! The fast path: serves requests where they lie in the input, without a plan. These are reads of one key, plain writes,
-//! and the edits of a sole owner.
+//! edits at ONE, and those of a sole owner.
 //!
 //! The table of commands says which these are. Each gets the answer that its plan would give.
 
 use super::{Connection, input::Input, order::Order, replies::Outbox};
 use crate::{
     auth::{Identity, Scope},
-    coordinator::{Elements, Job, OwnReads},
+    coordinator::{Elements, Job, OwnReads, RequestOptions},
     frontend::{
         Dispatcher, Reply,
         order::Written,
         resp::{
-            command::Prepared,
+            command::{Prepared, announces},
             plan::{Plan, answer::Answer},
             wire::{
                 quick::{self, Lookup, RepeatedEdits, Short, Write},
@@ -159,6 +159,10 @@ impl<'a> Connection<'a> {
             return Some(());
         }
         let level = session.consistency.or_else(|| dispatcher.read_level_of(identity, key));
+        let options = || {
+            RequestOptions { consistency: level, ..RequestOptions::default() }
+                .with_edit_levels(identity.edit_levels())
+        };
         let (is_next, mut queried, mut queried_at) = (pipeline.is_empty(), None, None);
         let is_shown = pipeline.show(output, |output, tally| {
             let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
@@ -185,10 +189,18 @@ impl<'a> Connection<'a> {
                 queried_at = level;
                 return true;
             }
+            if level.is_none()
+                && matches!(lookup, Lookup::String | Lookup::Field)
+                && reads.misses(located, &options(), *now)
+            {
+                writer.null();
+                dispatcher.count_miss(key, tally);
+                return true;
+            }
             frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
-        let terms = (short.row.head, session.protocol, level);
+        let terms = (short.row.head, session.protocol, &options());
         match lookup {
             _ if let Some(found) = queried.zip(queried_at) => {
                 self.query(short, found, fast);
@@ -246,9 +258,11 @@ impl<'a> Connection<'a> {
             return Some(());
         }
         let protocol = session.protocol;
+        let may_overtake = command.key().is_some_and(|key| fast.reads.edits_at_one(key.as_bytes(), &options))
+            && fast.dispatcher.needs_only_leader(&command, &options);
         let plan = |command| {
             let mut plan = Plan::standard(command).named(short.row.head, options);
-            plan.terms.protocol = protocol;
+            (plan.terms.protocol, plan.terms.may_overtake) = (protocol, may_overtake);
             plan
         };
         if !pipeline.is_empty() || written.holds_back(&command) {
@@ -272,28 +286,61 @@ impl<'a> Connection<'a> {
         Some(())
     }
 
-    /// Has a sole owner edit a key in place. Otherwise it leaves its plan waiting. Says how many requests it has begun.
+    /// Runs an edit in place, or adds one at ONE to the quorum batch. Says how many requests it has begun.
+    fn edit(&mut self, found: &Short, most: usize, fast: &mut FastPath<'a>) -> Option<usize> {
+        let identity =
+            self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
+        let (keyspace, options, name) = (self.session.keyspace, self.session.options(), found.word(1));
+        let Input { bytes: input, prefetched, .. } = &mut self.input;
+        let key = stored(keyspace, &input[name.clone()], &mut fast.prefixed);
+        let is_at_one = identity.is_plain() && fast.reads.edits_at_one(key, &options);
+        let may_overtake = is_at_one && !announces(found.row) && self.order.written < Written::LargeValues;
+        let is_next = (may_overtake || self.order.written == Written::Nothing)
+            && self.pipeline.is_empty()
+            && keyspace == Keyspace::FIRST;
+        if is_next && fast.dispatcher.coordinator.has_sole_owners() {
+            fast.dispatcher.coordinator.prefetch_edits(prefetched.keys.drain(..).map(|(_, located)| located));
+            return self.edit_in_place(found, most, is_at_one, fast);
+        }
+        let located = is_at_one.then(|| {
+            prefetched.take(keyspace, input.len() - name.start).or_else(|| fast.reads.locate(key))
+        })??;
+        if is_next && fast.reads.leads(located) {
+            return self.edit_in_place(found, most, true, fast);
+        }
+        // The plans of consecutive commands on one key join in one operation, and need one round trip.
+        let rest = &input[found.end..];
+        let has_sequel = quick::keys(rest).next().is_some_and(|next| rest[next] == input[name.clone()]);
+        (may_overtake && !has_sequel && self.pipeline.admits_edit(key)).then_some(())?;
+        let program = found.take_query(input, keyspace);
+        self.pipeline.edit(
+            fast.dispatcher,
+            (found.row.head, self.session.protocol, &options),
+            (program, located),
+        );
+        Some(1)
+    }
+
+    /// Edits a key in place. Otherwise it leaves its plan waiting. Says how many requests it has begun.
     ///
     /// Repeats of the command on that key run as one operation, which copies the top of a large collection once. Where that fails,
     /// the rest of the turn's requests run alone.
-    fn edit(&mut self, found: &Short, most: usize, fast: &mut FastPath<'_>) -> Option<usize> {
+    fn edit_in_place(
+        &mut self,
+        found: &Short,
+        most: usize,
+        is_at_one: bool,
+        fast: &mut FastPath<'_>,
+    ) -> Option<usize> {
         let FastPath { dispatcher, now, may_join, .. } = fast;
         let (frontend, now) = (self.frontend, *now);
-        self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
-        let is_next = self.order.written == Written::Nothing && self.pipeline.is_empty();
-        if !is_next || self.session.keyspace != Keyspace::FIRST || !dispatcher.coordinator.has_sole_owners() {
-            return None;
-        }
-        dispatcher
-            .coordinator
-            .prefetch_edits(self.input.prefetched.keys.drain(..).map(|(_, located)| located));
         let may_overtake = found.row.has(POPS) && frontend.counters.blocked() > 0;
         if *may_join
             && !may_overtake
             && !self.outbox.is_ahead
             && let Some(repeats) = found.repeats(&self.input.bytes, most)
         {
-            match self.edit_each(dispatcher, found.row.head, repeats, now) {
+            match self.edit_each(dispatcher, found.row.head, repeats, is_at_one, now) {
                 Some(count) => return Some(count),
                 None => *may_join = false,
             }
@@ -303,7 +350,7 @@ impl<'a> Connection<'a> {
         let (call, tally) = (self.call.get_or_insert_default(), self.pipeline.tally());
         let rest = (2..request.len()).map(|at| request.shared(at));
         let edited = call.reused(row, key, rest, |call| {
-            let edited = (!may_overtake).then(|| dispatcher.try_call(call, now, tally))??;
+            let edited = (!may_overtake).then(|| dispatcher.try_call(call, is_at_one, now, tally))??;
             let answer = edited.map_or_else(Answer::Error, Answer::Output);
             frontend.log_reply(self.session.id, row.head, Some(&call.keys[0].key), &answer);
             Some(answer)
@@ -321,10 +368,11 @@ impl<'a> Connection<'a> {
         dispatcher: &Dispatcher,
         name: &'static str,
         RepeatedEdits { program, end }: RepeatedEdits,
+        is_at_one: bool,
         now: UnixMillis,
     ) -> Option<usize> {
         let call = Call::new(Arc::new(program));
-        let outputs = dispatcher.try_each(&call, now, self.pipeline.tally())?;
+        let outputs = dispatcher.try_each(&call, is_at_one, now, self.pipeline.tally())?;
         let (count, answers) = (outputs.len(), Vec::from_iter(outputs.into_iter().map(Answer::Output)));
         for answer in &answers {
             self.frontend.log_reply(self.session.id, name, Some(&call.keys[0].key), answer);

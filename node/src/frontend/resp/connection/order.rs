@@ -52,6 +52,7 @@ impl Order {
                 Prepared::Plan(plan) => {
                     plan.commands().iter().any(|command| self.written.holds_back(command))
                         && !pipeline.continues_run(plan)
+                        && !(plan.terms.may_overtake && self.written < Written::LargeValues)
                 }
                 Prepared::Blocking(_) => true,
                 Prepared::Local(_, request) | Prepared::Async(_, request) => {

@@ -19,6 +19,8 @@ pub(super) enum Use {
     /// It reads at another level, perhaps as the request with this number in the present batch.
     OrderedRead(Option<u16>),
     Write,
+    /// It has stored a value or a tombstone, and waits only for the leader. Reads and further such writes follow it on every link.
+    Stored,
 }
 
 /// The keys that had to be waited for since the pipeline was last empty.
@@ -47,12 +49,18 @@ impl OpenKeys {
         !self.reads_any && self.use_of(KeyHash::of(key)).is_none()
     }
 
+    /// Whether a plain write of a value or a tombstone may start.
+    #[inline]
+    pub(super) fn admits_store(&self, key: &[u8]) -> bool {
+        !self.reads_any && matches!(self.use_of(KeyHash::of(key)), None | Some(Use::Stored))
+    }
+
     /// Whether a read of `key` may start. It may be one that `joins_batch`.
     #[inline]
     pub(super) fn admits_read(&self, key: &[u8], joins_batch: bool) -> bool {
         !self.is_guarded
             || match self.use_of(KeyHash::of(key)) {
-                None | Some(Use::Read) => true,
+                None | Some(Use::Read | Use::Stored) => true,
                 Some(Use::OrderedRead(number)) => number.is_some() && joins_batch,
                 Some(Use::Write) => false,
             }
@@ -66,7 +74,7 @@ impl OpenKeys {
         let (_, last, batch) = entry.or_insert((key, Use::Read, self.batch)).into_mut();
         let earlier = if let Use::OrderedRead(number) = *last { number } else { None };
         let earlier = earlier.filter(|_| *batch == self.batch);
-        if used != Use::Read {
+        if used != Use::Read || *last == Use::Stored {
             (*last, *batch) = (used, self.batch);
         }
         earlier

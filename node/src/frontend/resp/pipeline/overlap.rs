@@ -1,7 +1,8 @@
 //! Pure: which pipelined commands on different keys may run side by side.
 //!
 //! Clients rely on order: they store a job and then enqueue it. So only reads and plain `SET`s overlap, and the commands of a
-//! run, which all have one name.
+//! run, which all have one name. Where edits are at ONE, so do all commands that [announce](crate::frontend::resp::command::announces)
+//! nothing.
 
 use crate::{
     frontend::{Command, resp::plan::Plan},
@@ -15,6 +16,8 @@ pub(super) enum Overlap {
     #[default]
     NoWrites,
     Run(Write),
+    /// Writes that may overtake each other.
+    AtOne,
     /// Different edits of one slot, which run as one operation.
     Mixed,
 }
@@ -27,21 +30,29 @@ pub(super) struct Write {
     variant: u64,
     is_plain_set: bool,
     is_large: bool,
+    may_overtake: bool,
 }
 
 impl Overlap {
     #[inline]
     pub(super) fn admits_reads(self) -> bool {
-        matches!(self, Self::NoWrites | Self::Run(Write { is_plain_set: true, .. }))
+        matches!(self, Self::NoWrites | Self::AtOne | Self::Run(Write { is_plain_set: true, .. }))
+    }
+
+    /// Whether a write may start that need not wait for those on other keys.
+    #[inline]
+    pub(super) fn admits_overtaking(self) -> bool {
+        matches!(self, Self::NoWrites | Self::AtOne)
     }
 
     /// Whether `plan` may start while other commands are under way.
     pub(super) fn admits(self, plan: &Plan) -> bool {
         match (self, Write::of(plan)) {
             (_, None) => self.admits_reads(),
+            (_, Some(next)) if next.may_overtake && self.admits_overtaking() => true,
             (Self::NoWrites, Some(next)) => next.is_plain_set,
             (Self::Run(last), Some(next)) => next.continues(last),
-            (Self::Mixed, Some(_)) => false,
+            (Self::AtOne | Self::Mixed, Some(_)) => false,
         }
     }
 
@@ -58,6 +69,7 @@ impl Overlap {
     pub(super) fn with(self, plan: &Plan) -> Self {
         match (self, Write::of(plan)) {
             (_, None) => self,
+            (_, Some(next)) if next.may_overtake && self.admits_overtaking() => Self::AtOne,
             (Self::NoWrites, Some(first)) => Self::Run(first),
             (Self::Run(last), Some(next)) if next.continues(last) => Self::Run(next),
             _ => Self::Mixed,
@@ -75,11 +87,13 @@ impl Write {
             let code = code.take(if name.starts_with("FCALL") { 2 } else { name.starts_with("EVAL").into() });
             code.fold(u64::from(name == "SET"), |hash, part| xxh3_64_with_seed(part, hash))
         });
+        let is_large = commands.iter().any(|command| command.payload_bytes() > limits::BULK_BYTES);
         Some(Self {
             name,
             variant,
             is_plain_set: matches!(first, Command::Set(..)),
-            is_large: commands.iter().any(|command| command.payload_bytes() > limits::BULK_BYTES),
+            is_large,
+            may_overtake: plan.terms.may_overtake && !is_large,
         })
     }
 

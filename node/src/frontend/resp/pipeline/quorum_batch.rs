@@ -32,9 +32,9 @@ use crate::{
 };
 use futures::FutureExt as _;
 use shoal_commands::WRONG_TYPE;
-use shoal_proto::types::{Consistency, Key};
+use shoal_proto::types::{Consistency, Key, Program};
 use smallvec::SmallVec;
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 /// Commands that are answered together.
 pub(super) struct QuorumBatch<'a> {
@@ -99,16 +99,42 @@ impl<'a> Pipeline<'a> {
     pub(in crate::frontend::resp) fn read(
         &mut self,
         dispatcher: &'a Dispatcher,
-        (name, protocol, consistency): (&'static str, Protocol, Option<Consistency>),
+        (name, protocol, options): (&'static str, Protocol, &RequestOptions),
         (key, located): (&[u8], Located),
         job: Job,
     ) {
-        let options = RequestOptions { consistency, ..RequestOptions::default() };
-        dispatcher.begin_read(key, consistency, &mut self.tally);
+        dispatcher.begin_read(key, options.consistency, &mut self.tally);
         self.admitted += 1;
         self.bytes += key.len();
-        let add = |requests: &mut Batch<'a>| requests.add_read((key, located), job, &options);
+        let add = |requests: &mut Batch<'a>| requests.add_read((key, located), job, options);
         self.add(dispatcher, (name, protocol), KeyHash::of(key), add);
+    }
+
+    /// Whether an edit at ONE of `key` may join the batch now.
+    #[inline]
+    pub(in crate::frontend::resp) fn admits_edit(&self, key: &[u8]) -> bool {
+        self.is_empty()
+            || (self.has_room(1) && self.overlap.admits_overtaking() && self.keys.admits_write(key))
+    }
+
+    /// Adds such an edit of one key.
+    #[inline]
+    pub(in crate::frontend::resp) fn edit(
+        &mut self,
+        dispatcher: &'a Dispatcher,
+        (name, protocol, options): (&'static str, Protocol, &RequestOptions),
+        (program, located): (Program, Located),
+    ) {
+        let (key, program) = (program.keys[0].key.clone(), Arc::new(program));
+        dispatcher.begin_edit(key.as_bytes(), &mut self.tally);
+        self.admitted += 1;
+        self.bytes += program.bytes();
+        let add = |requests: &mut Batch<'a>| {
+            requests.add_read((key.as_bytes(), located), Job::Edit(program), options)
+        };
+        if self.add(dispatcher, (name, protocol), KeyHash::of(key.as_bytes()), add) {
+            self.overlap = Overlap::AtOne;
+        }
     }
 
     /// Adds a job that was admitted.
@@ -203,6 +229,7 @@ impl<'a> Pipeline<'a> {
         let was_open = batch.requests.waits_for(number);
         if was_open {
             let used = match batch.requests.level(number) {
+                _ if batch.requests.is_stored(number) => Use::Stored,
                 _ if batch.requests.kind(number).operation() != Operation::Get => Use::Write,
                 Consistency::One => Use::Read,
                 _ => Use::OrderedRead(Some(number as u16)),

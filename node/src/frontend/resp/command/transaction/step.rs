@@ -43,6 +43,8 @@ pub(super) struct Step {
     writes: usize,
     /// By itself, a plain read would ask fewer owners than a quorum.
     has_weak_read: bool,
+    /// Whether all commands and the edits of their keys are at ONE; `None` without a command on keys.
+    pub(super) is_at_one: Option<bool>,
     /// A command is to reach every owner.
     pub(super) needs_all_owners: bool,
     /// One of these cannot be asked. A plain write then has to fail, where an atomic operation would not.
@@ -149,6 +151,8 @@ impl Step {
             self.has_weak_read |=
                 is_read(command) && matches!(level, Some(Consistency::One | Consistency::Two));
             let coordination = frontend.coordination();
+            *self.is_at_one.get_or_insert(true) &=
+                coordination.needs_only_leader(command, &plan.terms.options);
             if let Command::Perform(program, _) = command {
                 self.needs_all_owners |= coordination.beyond_quorum(program, &plan.terms.options).is_some();
             } else if matches!(level, Some(Consistency::Three | Consistency::All)) {

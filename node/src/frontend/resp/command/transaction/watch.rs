@@ -32,7 +32,7 @@ pub(in crate::frontend::resp::command) fn watch(
         context.writer.ok();
         return Ok(());
     }
-    ask(context, ("WATCH", None), transaction::watch(keys.clone()), |context, answer| {
+    ask(context, ("WATCH", Default::default()), transaction::watch(keys.clone()), |context, answer| {
         let Context { transaction, writer, .. } = context;
         if let Answer::Output(Output::Array(outputs)) = &answer
             && let Some(watched) = transaction::watched(keys, outputs)

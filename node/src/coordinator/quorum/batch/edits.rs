@@ -1,0 +1,141 @@
+//! Takes an edit at ONE to the leader of its key, which answers it from its own copy.
+//!
+//! In a batch it has no number and leaves no receipt, so it is never repeated: without an answer it fails with `maybe`. It gets a
+//! number and takes the way of other atomic operations if the leader declines it, has stalled or is about to stop.
+
+use super::{Driver, Found, Job, Payload, Stage};
+use crate::{
+    coordinator::{CoordinatorError, RequestOptions, quorum::delivery::in_batch},
+    limits, mutant,
+    replica::ReplicaError,
+};
+use shoal_commands::program::is_read_only;
+use shoal_peer::batch::{Action, Answer, Op, Packed as _, Source, fence};
+use shoal_proto::types::{Consistency, Keyspace, Output, Program, UnixMillis};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// The last leader that has said that it stops, and until when that counts.
+#[derive(Default)]
+pub(in crate::coordinator) struct StoppingLeader(AtomicU64);
+
+impl StoppingLeader {
+    fn note(&self, leader: u16, now: UnixMillis) {
+        self.0
+            .store(now.saturating_add(2 * limits::HINT_FAREWELL).0 << u16::BITS | u64::from(leader), Relaxed);
+    }
+
+    #[inline]
+    fn is(&self, leader: u16, now: UnixMillis) -> bool {
+        let noted = self.0.load(Relaxed);
+        noted as u16 == leader && now.0 < noted >> u16::BITS
+    }
+}
+
+impl Driver<'_, '_> {
+    /// Has the leader run `program`.
+    #[inline]
+    pub(super) fn edit(&mut self, program: Arc<Program>) {
+        let (view, now) = (self.view(), self.batch.now.millis());
+        match view.leader(self.request.vnode).filter(|leader| Some(*leader) != view.my_index()) {
+            Some(leader) => {
+                self.enter(Stage::Busy);
+                if !self.ask_leader(leader, &program) {
+                    return self.perform(program);
+                }
+                self.request.stage = Stage::Editing(program);
+                self.wake_after(Duration::MAX);
+            }
+            None => match self.batch.coordinator.try_perform(&program, None, true, now) {
+                Some(Ok(output)) => self.after_edit(output),
+                Some(Err(error)) => self.fail(Consistency::One, error),
+                None => self.perform(program),
+            },
+        }
+    }
+
+    /// Appends `program` to the next message to `leader`. False if nothing is sent.
+    #[inline]
+    fn ask_leader(&mut self, leader: u16, program: &Program) -> bool {
+        let (coordinator, now, vnode) = (self.batch.coordinator, self.batch.now.millis(), self.request.vnode);
+        let (asked, left, start) = (self.asked(0, true), self.left(), self.batch.bytes.len());
+        program.pack(&mut self.batch.bytes);
+        let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
+        let (key, action) =
+            (self.request.key.of(&self.batch.bytes), Action::Edit(&self.batch.bytes[start..]));
+        coordinator.edited.note(links.view(), (vnode, key), now, left);
+        let is_sent = in_batch(links, leader, (vnode, key), action).is_some_and(|(link, action)| {
+            let op = Op { vnode, fence: fence(links.view(), vnode), key, action };
+            link.overdue(self.batch.began) < limits::READ_PATIENCE
+                && !coordinator.stopping_leader.is(leader, now)
+                && link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)).is_ok()
+        });
+        self.batch.bytes.truncate(start);
+        is_sent
+    }
+
+    /// Acts on the leader's answer, or on the lack of one.
+    #[inline]
+    pub(super) fn on_edit_answer(&mut self, answer: Result<Answer<'_>, ReplicaError>) {
+        let Stage::Editing(program) = self.enter(Stage::Busy) else { return };
+        let (coordinator, now, vnode) = (self.batch.coordinator, self.batch.now.millis(), self.request.vnode);
+        program.keys.iter().for_each(|named| coordinator.hot.invalidate(&named.key));
+        let error = match answer {
+            Ok(Answer::Edited(last, output)) => {
+                last.into_iter()
+                    .for_each(|last| coordinator.replicas.local.vnodes.lag.expect(vnode, last, now));
+                match Source::copy(output) {
+                    Some(output) => return self.after_edit(output),
+                    None => CoordinatorError::Full { maybe: true },
+                }
+            }
+            Ok(Answer::Refused) => {
+                self.view()
+                    .leader(vnode)
+                    .into_iter()
+                    .for_each(|it| coordinator.stopping_leader.note(it, now));
+                return self.perform(program);
+            }
+            Ok(_) | Err(ReplicaError::Unreachable | ReplicaError::Overloaded) => {
+                return self.perform(program);
+            }
+            Err(_) if mutant::active("repeat_lost_edit") => return self.perform(program),
+            Err(ReplicaError::Timeout) => self.timed_out(Consistency::One, (1, 0), !is_read_only(&program)),
+            Err(ReplicaError::Disconnected) if is_read_only(&program) => return self.perform(program),
+            Err(ReplicaError::Disconnected) => {
+                coordinator.metrics.atomic_unknown.inc();
+                let why = "the link to the leader broke during an edit at ONE; it may have taken effect";
+                CoordinatorError::Unfinished { why: why.into(), maybe: true }
+            }
+        };
+        self.fail(Consistency::One, error);
+    }
+
+    /// Forwards a `program` that has not run under a number.
+    #[cold]
+    fn perform(&mut self, program: Arc<Program>) {
+        let (coordinator, options) = (self.batch.coordinator, self.request.options);
+        let options = RequestOptions { timeout: options.timeout.map(|_| self.left()), ..options };
+        let performed = async move { coordinator.perform_in(Keyspace::FIRST, program, None, &options).await };
+        self.hand_over(performed, |driver, output| driver.after_edit(output));
+    }
+
+    #[inline]
+    fn after_edit(&mut self, output: Output) {
+        if matches!(self.request.job, Job::Edit(_)) {
+            self.keep(Payload::Output(output));
+            return self.end(Stage::Queried);
+        }
+        let (coordinator, found) =
+            (self.batch.coordinator, Found { asked: 1, answered: 1, ..Found::default() });
+        let (written, value) = coordinator
+            .touched(output, coordinator.read_outcome(&found, Consistency::One, &self.request.options));
+        self.keep(value.map_or(Payload::None, Payload::Value));
+        self.end(Stage::Written(written));
+    }
+}

@@ -1,0 +1,98 @@
+//! The leader leases that an owner has granted, and the one that it holds.
+//!
+//! A lease is a range of ballots. Its holder edits in place only under ballots before its end, and the owners that have granted it
+//! refuse other leaders such ballots. So no clock has to be right: every edit in place has a smaller ballot than the next leader's.
+
+use super::Promises;
+use crate::{mutant, replica::LeaderLease};
+use shoal_peer::message::{Claim, Grant};
+use shoal_proto::types::{EditBallot, Tag, UnixMillis, Vnode};
+use std::time::Duration;
+
+/// How long the last edits of a lease may take to arrive. Other leaders wait that much longer.
+const GRACE: Duration = Duration::from_millis(20);
+
+/// A lease, as the owner that has granted it knows it.
+#[derive(Debug)]
+pub(super) struct Granted {
+    claim: Tag,
+    lease: LeaderLease,
+}
+
+/// A leader's right to edit a vnode in place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Term {
+    /// The ballot of its claim.
+    pub(crate) claim: Tag,
+
+    /// Edits up to this ballot may be undecided. Only a round may build on them, because that carries their receipts along.
+    pub(crate) doubted: Tag,
+}
+
+impl Promises {
+    /// Promises the ballot of a claim that was `asked` for then. It grants the `lease`, unless the claim is its own.
+    pub(in crate::replica::paxos) fn grant(
+        &mut self,
+        Claim { vnode, ballot, .. }: Claim,
+        asked: UnixMillis,
+        lease: Option<&LeaderLease>,
+    ) -> Grant {
+        if self.has_rival(vnode, ballot) {
+            return Grant::Outbid;
+        }
+        self.raise(vnode, EditBallot { tag: ballot, floor: None });
+        if self.of(vnode).round < Some(ballot) {
+            self.of(vnode).note_round(ballot);
+        }
+        // Edits in place would overtake a transaction of which their leader knows nothing. Its next round finishes that.
+        let unfinished = self.transactions.unfinished(vnode).map(|it| it.accept.ballot.tag.writer());
+        if self.is_leased(vnode, ballot, asked) || unfinished.is_some_and(|leader| leader != ballot.writer())
+        {
+            return Grant::Withheld;
+        }
+        if let Some(lease) = lease {
+            self.of(vnode).granted = Some(Granted { claim: ballot, lease: lease.clone() });
+        }
+        Grant::Granted
+    }
+
+    /// Whether another leader than that of `ballot` holds this owner's lease `at` some time. That lease is not extended any more.
+    #[inline]
+    pub(in crate::replica::paxos) fn is_leased(&self, vnode: Vnode, ballot: Tag, at: UnixMillis) -> bool {
+        let granted = self.get(vnode).and_then(|state| state.granted.as_ref());
+        granted.is_some_and(|it| {
+            it.claim.writer() != ballot.writer() && at <= it.lease.close().saturating_add(GRACE)
+        }) && !mutant::active("lead_without_handover")
+    }
+
+    /// Ends the lease of the leader that has resigned at its `last` ballot, unless it has claimed another since.
+    pub(in crate::replica::paxos) fn release(&mut self, vnode: Vnode, last: Tag) {
+        let granted = self.of(vnode).granted.as_mut();
+        if let Some(Granted { lease, .. }) =
+            granted.filter(|it| it.claim.writer() == last.writer() && it.claim < last)
+        {
+            // Its edits have arrived before this call, so they need no grace.
+            *lease = LeaderLease::new(UnixMillis(last.millis().0.saturating_sub(GRACE.as_millis() as u64)));
+        }
+    }
+
+    /// This node's term, if it may make a ballot `at` this time.
+    #[inline]
+    pub(in crate::replica::paxos) fn term(&mut self, vnode: Vnode, at: UnixMillis) -> Option<Term> {
+        let (term, leases) = self.get(vnode).and_then(|state| Some((state.term?, &state.leases)))?;
+        // With this node, half of the others make a quorum.
+        let has_quorum = 2 * leases.iter().filter(|lease| at < lease.until()).count() >= leases.len();
+        ((has_quorum && !self.has_rival(vnode, term.claim)) || mutant::active("outlive_leader_lease"))
+            .then_some(term)
+    }
+
+    /// Replaces the `leases` of that term.
+    pub(in crate::replica::paxos) fn hold(&mut self, vnode: Vnode, leases: Vec<LeaderLease>) {
+        self.of(vnode).leases = leases;
+    }
+
+    /// Its term whether or not that holds.
+    pub(in crate::replica::paxos) fn term_mut(&mut self, vnode: Vnode) -> &mut Option<Term> {
+        &mut self.of(vnode).term
+    }
+}
