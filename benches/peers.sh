@@ -5,7 +5,7 @@
 # same pipelines as the GETs, and 5 % of those miss.
 #
 #   peers.sh [three_nodes | six_nodes | mixed_quorum | paced | one_node | two_threads | http | at_quorum | at_one | memory |
-#       streams | idle]...
+#       asynchronous | streams | idle]...
 #
 # PEER names another server than redis-server, such as valkey-server. ONLY is a regular expression for the rows to measure.
 # Each side has TURNS turns; LONGER multiplies their length. Nodes share the processors, so each has one thread, or THREADS.
@@ -208,6 +208,15 @@ three_nodes() {
     all_commands
 }
 
+asynchronous() {
+    shoal 3
+    "$SHOAL" level set --database 0 --async --node "127.0.0.1:$(port 0 2)" >/dev/null
+    replicated 2
+    sides 1 "$REDIS"
+    costs "Three nodes with edits and misses at ONE beside a primary with two replicas, through one address"
+    all_commands
+}
+
 six_nodes() {
     shoal 6
     replicated 2
@@ -351,7 +360,7 @@ if [[ -z ${TRAFFIC:-} ]]; then
     TRAFFIC=target/debug/shoal-traffic
 fi
 parts=("$@")
-[[ $# -gt 0 ]] || parts=(three_nodes six_nodes mixed_quorum paced one_node two_threads http at_quorum at_one memory streams)
+[[ $# -gt 0 ]] || parts=(three_nodes asynchronous six_nodes mixed_quorum paced one_node two_threads http at_quorum at_one memory streams)
 for part in "${parts[@]}"; do
     server=() generator=()
     "$part"

@@ -7,6 +7,7 @@ use crate::{
     coordinator::Coordinator,
     frontend::resp::RespFrontend,
     info::NodeFacts,
+    leadership::RENEWAL,
     limits,
     replica::LocalReplica,
     runtime_config::RuntimeConfig,
@@ -18,6 +19,7 @@ use shoal_membership::{
     env::SnapshotFile,
     gossip::{Gossip, GossipEvent},
 };
+use shoal_peer::message::AnnounceStop;
 use shoal_proto::types::{Entry, Key, Vnode};
 use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
@@ -180,10 +182,16 @@ impl RunningNode {
 
     /// Edits in place no longer, and waits until the other owners have the last results.
     async fn resign(&self) {
-        if self.core.cluster.view().has_edits_at_one() {
-            self.core.replicas.local.vnodes.begin_stop();
-            // Meanwhile the leases are given back, and the coordinators learn to send only edits that they can repeat.
-            tokio::time::sleep(2 * crate::leadership::RENEWAL).await;
+        let (view, replicas) = (self.core.cluster.view(), &self.core.replicas);
+        replicas.local.vnodes.begin_stop();
+        if view.has_edits_at_one() {
+            let others = view.nodes().values().filter(|node| node.live && node.node_id != *view.me());
+            join_all(Vec::from_iter(
+                others.map(|node| replicas.peers.ask(&node.node_id, AnnounceStop, 4 * RENEWAL)),
+            ))
+            .await;
+            // Meanwhile the leases are given back, and the edits that were on their way are answered.
+            tokio::time::sleep(2 * RENEWAL).await;
             if let Some(answered) = self.core.coordinator.await_writes() {
                 answered.await;
             }

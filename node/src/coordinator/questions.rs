@@ -20,6 +20,12 @@ impl Coordinates for Coordinator {
         self.numbering(&self.cluster.view(), UnixMillis::default()).start()
     }
 
+    fn note_stop(&self, peer: &NodeId) {
+        if let Some(member) = self.cluster.view().record().and_then(|record| record.index_of(peer)) {
+            self.stopping_leader.note(member, self.now());
+        }
+    }
+
     fn answer_undo(self: Arc<Self>, request: Request) -> Served {
         self.serve_undo(request)
     }

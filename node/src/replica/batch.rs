@@ -91,10 +91,6 @@ impl LocalReplica {
         now: UnixMillis,
         (answers, packed): (&mut AnswersMut, &mut Vec<u8>),
     ) -> Option<()> {
-        if self.vnodes.is_stopping() {
-            answers.push(Answer::Refused, []);
-            return Some(());
-        }
         packed.clear();
         match answers.has_room().then(|| leader.edit_at_one(&Call::new(program), now))?? {
             Decision::Done(output) => output.pack(packed),

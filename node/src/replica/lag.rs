@@ -30,6 +30,9 @@ struct VnodeLag {
     expected: AtomicU64,
     /// When the copy last lacked an edit that these ballots do not show.
     suspected: AtomicU64,
+    /// How many edits this node has forwarded, and the number of the last that was answered.
+    forwarded: AtomicU64,
+    answered: AtomicU64,
 }
 
 impl Lag {
@@ -42,6 +45,10 @@ impl Lag {
     pub(crate) fn concerns(&self, vnode: Vnode, now: UnixMillis) -> bool {
         let is_recent = |millis: u64| now.0 < millis + SPREAD_MS;
         let lags = |it: &VnodeLag| {
+            // Another client may have seen a later command of the same pipeline. Its read follows the edit on the link.
+            if it.answered.load(Acquire) < it.forwarded.load(Acquire) {
+                return true;
+            }
             let missing = Tag::from_bits(it.expected.load(Acquire))
                 .filter(|tag| tag.to_bits() > it.arrived.load(Acquire));
             missing.is_some_and(|tag| is_recent(tag.millis().0)) || is_recent(it.suspected.load(Acquire))
@@ -66,9 +73,17 @@ impl Lag {
         self.of(vnode).iter().for_each(|it| raise(&it.arrived, ballot.to_bits()));
     }
 
-    /// Notes that a client's answer rests on the edit of `ballot`.
-    pub(crate) fn expect(&self, vnode: Vnode, ballot: Tag, now: UnixMillis) {
-        self.of(vnode).iter().for_each(|it| raise(&it.expected, ballot.to_bits()));
+    /// Notes that an edit leaves for the leader, and returns its number.
+    pub(crate) fn forward(&self, vnode: Vnode, now: UnixMillis) -> u64 {
+        raise(&self.noted, now.0);
+        self.of(vnode).map_or(0, |it| it.forwarded.fetch_add(1, Release) + 1)
+    }
+
+    /// Notes that the edit with this `number` has its answer, which rests on the edit of `ballot`.
+    pub(crate) fn expect(&self, vnode: Vnode, number: u64, ballot: Option<Tag>, now: UnixMillis) {
+        let Some(it) = self.of(vnode) else { return };
+        raise(&it.expected, ballot.map_or(0, Tag::to_bits));
+        raise(&it.answered, number);
         raise(&self.noted, now.0);
     }
 

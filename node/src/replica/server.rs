@@ -140,6 +140,9 @@ pub(crate) trait Coordinates: Send + Sync {
     /// Answers [`message::GetStartId`].
     fn start_id(&self) -> u64;
 
+    /// Answers [`message::AnnounceStop`].
+    fn note_stop(&self, peer: &NodeId);
+
     /// Answers a call about an undo log.
     fn answer_undo(self: Arc<Self>, request: message::Request) -> Served;
 }
@@ -301,8 +304,8 @@ impl Handler for Parts {
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
-            CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, KeepPop, ListChanges, OpenUndoLog,
-            ReadUndoLog,
+            AnnounceStop, CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, KeepPop, ListChanges,
+            OpenUndoLog, ReadUndoLog,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
@@ -315,6 +318,10 @@ impl Handler for Parts {
                 Some(Reply::KeepPop(coordinator.clone().keep_pop(peer, pop)))
             }
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
+            (AnnounceStop(_), Some(coordinator)) => {
+                coordinator.note_stop(peer);
+                Some(Reply::AnnounceStop(()))
+            }
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
             (GetEntries(call), _) => {
                 let page = walks::get_entries(self.local.clone(), peer.clone(), call.walk);

@@ -6,6 +6,7 @@
 # JOBS       jobs for each queue; 200 by default
 # KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0.
 # REDELIVER  the value of redeliver_pops; true with KILL, and else false
+# ASYNC      sets all levels to ONE. Programs then connect to the leader, as they would through Sentinel.
 # SHOAL      the command; without it, it is built
 # REFERENCE  a redis-server or valkey-server that takes the place of the cluster
 # REPLICAS   its replicas; none by default
@@ -100,6 +101,13 @@ else
     servers=$NODES
     for ((i = 0; i < NODES; i++)); do serve "$i"; done
     for ((i = 0; i < NODES; i++)); do ready "$i"; done
+    if [[ -n ${ASYNC:-} ]]; then
+        "$SHOAL" level set --database 0 --async --node "127.0.0.1:$((FIRST + 2))" >/dev/null
+        slot=$(redis-cli -p "$FIRST" CLUSTER KEYSLOT any)
+        port=$(redis-cli -p "$FIRST" --json CLUSTER SLOTS |
+            python3 -c "import json, sys; print(next(it[2][1] for it in json.load(sys.stdin) if it[0] <= $slot <= it[1]))")
+        URL=redis://127.0.0.1:$port
+    fi
 fi
 if [[ -n ${WAIT:-} ]]; then
     python3 "$HERE/wait_proxy.py" $((FIRST - 1)) "$FIRST" "$WAIT" 2>"$OUT/proxy.log" &

@@ -39,7 +39,7 @@ pub enum Answer<'a> {
     Promised(Packet<'a>),
     /// The owner has accepted the edits of a round.
     Accepted,
-    /// The owner has not accepted a guess, and never will. To an edit it says that the leader is about to stop.
+    /// The owner has not accepted a guess, and never will.
     Refused,
     /// The [`Verdict`] on each message of a shared round.
     Each(&'a [u8]),

@@ -169,6 +169,8 @@ calls! {
     66 KeepLeading { asked: Tag, until: UnixMillis } -> bool;
     /// Ends the caller's leader leases early. Its edits in place have smaller ballots than `last`.
     67 Resign { vnodes: Vec<Vnode>, last: Tag } -> ();
+    /// Tells that the caller is about to stop, so that it is sent only edits that can be repeated.
+    68 AnnounceStop -> ();
 
     /// Asks the member to dial `node`. The reply says whether it has no objection, and else its last error if there is one yet.
     80 Dial { node: NodeId } -> (bool, Option<String>);

@@ -62,7 +62,12 @@ impl Acceptor<'_> {
         now: UnixMillis,
     ) -> Result<(), Refusal> {
         let _agreeing = self.lanes.agreeing(accept.vnode);
-        let view = self.admit_round(check, accept.vnode, accept.ballot, keys(accept))?;
+        let view = self.admit_round(check, accept.vnode, accept.ballot, keys(accept)).inspect_err(|_| {
+            // The other owners may decide it all the same, as when its leader's next claim has overtaken it.
+            if self.local.cluster.glance().has_edits_at_one() {
+                self.local.vnodes.lag.suspect(accept.vnode, now);
+            }
+        })?;
         self.store_round(&view, accept, intent, now)
     }
 

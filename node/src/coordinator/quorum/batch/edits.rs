@@ -25,7 +25,7 @@ use std::{
 pub(in crate::coordinator) struct StoppingLeader(AtomicU64);
 
 impl StoppingLeader {
-    fn note(&self, leader: u16, now: UnixMillis) {
+    pub(in crate::coordinator) fn note(&self, leader: u16, now: UnixMillis) {
         self.0
             .store(now.saturating_add(2 * limits::HINT_FAREWELL).0 << u16::BITS | u64::from(leader), Relaxed);
     }
@@ -48,7 +48,9 @@ impl Driver<'_, '_> {
                 if !self.ask_leader(leader, &program) {
                     return self.perform(program);
                 }
-                self.request.stage = Stage::Editing(program);
+                let number =
+                    self.batch.coordinator.replicas.local.vnodes.lag.forward(self.request.vnode, now);
+                self.request.stage = Stage::Editing(program, number);
                 self.wake_after(Duration::MAX);
             }
             None => match self.batch.coordinator.try_perform(&program, None, true, now) {
@@ -82,25 +84,16 @@ impl Driver<'_, '_> {
     /// Acts on the leader's answer, or on the lack of one.
     #[inline]
     pub(super) fn on_edit_answer(&mut self, answer: Result<Answer<'_>, ReplicaError>) {
-        let Stage::Editing(program) = self.enter(Stage::Busy) else { return };
+        let Stage::Editing(program, number) = self.enter(Stage::Busy) else { return };
         let (coordinator, now, vnode) = (self.batch.coordinator, self.batch.now.millis(), self.request.vnode);
         program.keys.iter().for_each(|named| coordinator.hot.invalidate(&named.key));
+        let last = if let Ok(Answer::Edited(last, _)) = answer { last } else { None };
+        coordinator.replicas.local.vnodes.lag.expect(vnode, number, last, now);
         let error = match answer {
-            Ok(Answer::Edited(last, output)) => {
-                last.into_iter()
-                    .for_each(|last| coordinator.replicas.local.vnodes.lag.expect(vnode, last, now));
-                match Source::copy(output) {
-                    Some(output) => return self.after_edit(output),
-                    None => CoordinatorError::Full { maybe: true },
-                }
-            }
-            Ok(Answer::Refused) => {
-                self.view()
-                    .leader(vnode)
-                    .into_iter()
-                    .for_each(|it| coordinator.stopping_leader.note(it, now));
-                return self.perform(program);
-            }
+            Ok(Answer::Edited(_, output)) => match Source::copy(output) {
+                Some(output) => return self.after_edit(output),
+                None => CoordinatorError::Full { maybe: true },
+            },
             Ok(_) | Err(ReplicaError::Unreachable | ReplicaError::Overloaded) => {
                 return self.perform(program);
             }

@@ -119,8 +119,8 @@ enum Name {
 enum Stage {
     Reading(Read),
     Writing(Box<Writing>),
-    /// It waits for the leader that runs this program.
-    Editing(Arc<Program>),
+    /// It waits for the leader that runs this program. The number is that among the forwarded edits of its vnode.
+    Editing(Arc<Program>, u64),
     /// It tries again at its timer: this write, or else its read.
     Paused(Option<Box<Writing>>),
     /// It waits for a task.
@@ -341,7 +341,7 @@ impl<'a> Batch<'a> {
                 let mut driver = self.driver(asked.request.into());
                 match driver.request.stage {
                     Stage::Reading(_) if driver.awaits(asked) => driver.on_read_answer(asked, answer),
-                    Stage::Editing(_) if driver.awaits(asked) => driver.on_edit_answer(answer),
+                    Stage::Editing(..) if driver.awaits(asked) => driver.on_edit_answer(answer),
                     _ => driver.on_write_answer(asked, answer, || landed.resent(place)),
                 }
             }
@@ -433,7 +433,7 @@ impl Request {
     fn is_running(&self) -> bool {
         matches!(
             self.stage,
-            Stage::Reading(_) | Stage::Writing(_) | Stage::Editing(_) | Stage::Paused(_) | Stage::Busy
+            Stage::Reading(_) | Stage::Writing(_) | Stage::Editing(..) | Stage::Paused(_) | Stage::Busy
         )
     }
 }
@@ -522,7 +522,7 @@ impl<'a> Driver<'_, 'a> {
         match &mut self.request.stage {
             Stage::Reading(_) => self.on_read_timer(),
             Stage::Writing(_) => self.on_write_timer(),
-            Stage::Editing(_) => self.on_edit_answer(Err(ReplicaError::Timeout)),
+            Stage::Editing(..) => self.on_edit_answer(Err(ReplicaError::Timeout)),
             Stage::Paused(writing) => {
                 let writing = writing.take();
                 self.try_again(writing);
