@@ -94,6 +94,8 @@ pub const ATOMIC_QUEUE: usize = 16_384;
 pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
 /// Locks of edits in place. Further vnodes share them.
 pub(crate) const VNODE_LOCKS: usize = 1_024;
+/// How long a leader lease lasts. The edits of a leader that has died wait about that long.
+pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(200);
 /// Pipelined repeats of one command on one key that a sole owner runs as one operation. More would not count as small.
 pub(crate) const REPEATED_EDITS: usize = 24;
 /// The bytes of their requests.

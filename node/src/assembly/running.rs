@@ -203,10 +203,11 @@ impl RunningNode {
     pub async fn shutdown(mut self) -> StoppedNode {
         self.announce_restart().await;
         self.resp.announce_stop().await;
+        self.resign().await;
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);
         let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();
-        self.resign().await;
+
         self.core.coordinator.send_gathered();
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.

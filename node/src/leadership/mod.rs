@@ -8,6 +8,7 @@
 mod candidacy;
 
 use crate::{
+    limits::LEADER_LEASE,
     mutant,
     rebuild::Rebuild,
     replica::{LeaderLease, Replicas, Term, Trust},
@@ -24,8 +25,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-/// How long a lease lasts. The edits of a leader that has died wait about that long.
-const LEASE: Duration = Duration::from_millis(200);
 /// How often leases are renewed.
 pub(crate) const RENEWAL: Duration = Duration::from_millis(50);
 /// How long a node leaves a vnode to a rival. Each claim would hold up the rival's rounds.
@@ -47,7 +46,7 @@ pub(crate) struct Leadership {
     leases: BTreeMap<NodeId, (Tag, LeaderLease)>,
     /// When the claims have to be sent again. Until then the leases are only extended.
     review: Instant,
-    /// At most `LEASE / RENEWAL` calls to each owner, and the comparisons.
+    /// At most `LEADER_LEASE / RENEWAL` calls to each owner, and the comparisons.
     pending: FuturesUnordered<BoxFuture<'static, Event>>,
     comparisons: usize,
 }
@@ -102,10 +101,10 @@ impl Leadership {
     /// Asks each owner to extend its lease.
     fn extend(&mut self) {
         let Replicas { local, peers } = &self.replicas;
-        let until = local.now().max(local.clock.latest()).saturating_add(LEASE);
+        let until = local.now().max(local.clock.latest()).saturating_add(LEADER_LEASE);
         for (node, (asked, lease)) in self.leases.iter().filter(|(node, _)| peers.is_up(node)) {
             let (reply, lease) =
-                (peers.ask(node, KeepLeading { asked: *asked, until }, LEASE), lease.clone());
+                (peers.ask(node, KeepLeading { asked: *asked, until }, LEADER_LEASE), lease.clone());
             self.pending.push(
                 reply
                     .map(move |reply| Event::Extended(reply.map(|agrees| agrees && lease.extend(until))))
@@ -133,7 +132,7 @@ impl Leadership {
         self.resign(&view, over);
 
         let Some(asked) = self.ballot(&view) else { return };
-        let until = asked.millis().saturating_add(LEASE);
+        let until = asked.millis().saturating_add(LEADER_LEASE);
         let (mut claims, mut outbid) = (BTreeMap::<u16, Vec<Claim>>::new(), Vec::new());
         for vnode in Vec::from_iter(view.my_vnodes().into_iter().filter(|vnode| self.leads(&view, *vnode))) {
             let candidacy = self
@@ -156,7 +155,7 @@ impl Leadership {
         self.resign(&view, outbid);
         for (owner, claims) in claims {
             let (node, call) = (view.member(owner).node_id.clone(), Lead { claims, asked, until });
-            let reply = self.replicas.peers.ask(&node, call.clone(), LEASE);
+            let reply = self.replicas.peers.ask(&node, call.clone(), LEADER_LEASE);
             let lease = LeaderLease::new(until);
             self.leases.insert(node.clone(), (asked, lease.clone()));
             self.pending.push(reply.map(|grants| Event::Answered(node, call, lease, grants)).boxed());
@@ -275,7 +274,7 @@ impl Leadership {
         }
         for (owner, vnodes) in told {
             let Some(last) = self.ballot(view) else { return };
-            drop(self.replicas.peers.ask(&view.member(owner).node_id, Resign { vnodes, last }, LEASE));
+            drop(self.replicas.peers.ask(&view.member(owner).node_id, Resign { vnodes, last }, LEADER_LEASE));
         }
     }
 

@@ -119,7 +119,7 @@ const NODE: &Edges = &[
     ("shoal_node::lobby", &[]),
     ("shoal_node::runtime_config", &["config", "limits", "store"]),
     ("shoal_node::metrics", &["hot_keys", "limits"]),
-    ("shoal_node::leadership", &["mutant", "rebuild", "replica"]),
+    ("shoal_node::leadership", &["limits", "mutant", "rebuild", "replica"]),
     ("shoal_node::mutant", &[]),
     ("shoal_node::operations", &["auth", "limits", "mutant", "replica", "request", "ring", "runtime_config"]),
     ("shoal_node::program", &[]),

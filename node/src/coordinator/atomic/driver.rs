@@ -583,6 +583,15 @@ impl Driver {
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
         let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
         let asks_all = view.has_edits_at_one() && !has_lease() && !mutant::active("lead_without_handover");
+        if asks_all {
+            // If every round waited for an owner that has stalled, two leaders would keep outbidding each other.
+            let has_stalled = |it: &&u16| {
+                !dead.contains(it) && late.stalled_for(iter::once(**it), now) > limits::LEADER_LEASE
+            };
+            dead.extend(Owners::from_iter(slow.iter().filter(has_stalled).copied()));
+            // The coordinators' next reads may ask the owner that usually leads.
+            origins.extend(view.leader(batch.vnode).filter(|it| !origins.contains(it) && !dead.contains(it)));
+        }
         Some(Terms {
             vnode: batch.vnode,
             asks_all,

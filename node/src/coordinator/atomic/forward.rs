@@ -203,7 +203,8 @@ impl Forwarding<'_> {
 
     /// The request for another node that leads.
     fn request(&self, view: &ClusterView, vnode: Vnode, done: Done) -> ReplicaRequest {
-        if self.is_at_one {
+        // The answer comes before this node has the result. That of a repeat may, if it is taken from a receipt.
+        if self.is_at_one || (self.number.is_repeat && view.has_edits_at_one()) {
             self.coordinator.replicas.local.vnodes.lag.suspect(vnode, self.coordinator.now());
         }
 
