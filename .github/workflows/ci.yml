@@ -35,6 +35,16 @@ jobs:
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
+  timelines:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      # The runner's image has Chromium.
+      - run: sim/tests/timelines.py
+
   windows:
     if: github.event_name != 'schedule'
     runs-on: windows-2025

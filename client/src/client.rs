@@ -26,6 +26,7 @@ use crate::load::Loads;
 use crate::retry::{Kind, TagOrigin};
 use crate::span::CallSpan;
 use crate::stats::Counters;
+use crate::timeline::{self, OpenCall};
 use crate::topology::{Topologies, Topology};
 use crate::{
     Activity, ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, follow, seed, token,
@@ -136,6 +137,10 @@ impl Client {
                     Ok("the client's own copy"),
                 );
                 CallSpan::begin("get", self.level(&options)).end(Ok("copy"));
+                OpenCall::begin(key.as_bytes(), false, || {
+                    timeline::request("get", key.as_bytes(), "from the client's own copy", 0)
+                })
+                .end(Ok(&found), |found| timeline::value(found.value.as_ref().map(Value::as_bytes)));
                 self.count_hit().await;
                 return Ok(found);
             }
@@ -348,6 +353,7 @@ impl Client {
         let mut writing = (!matches!(op, Op::Get(_))).then(|| self.shared.heard.copies.writing(Some(&about)));
         counters.calls.count();
         let request = crate::trace::request(&op);
+        let open = OpenCall::begin(&about, writing.is_some(), || timeline::plain_request(&op));
         let (name, _, level) = crate::trace::describe(&op);
         let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
         let answer = match way {
@@ -368,6 +374,7 @@ impl Client {
         }
         counters.latency.record(begun.elapsed());
         span.end(answer.as_ref().map(crate::trace::summary));
+        open.end(answer.as_ref(), timeline::plain_answer);
         request.iter().for_each(|request| crate::trace::answer(request, &answer));
         match &answer {
             Ok(answer) => self.session.as_ref().unwrap_or(&self.shared.session).note(&about, answer),

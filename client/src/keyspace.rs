@@ -1,3 +1,4 @@
+use crate::timeline::{self, OpenCall};
 use crate::{Client, ClientError};
 use bytes::Bytes;
 use shoal_proto::types::{Consistency, Key, Namespace, NamespaceLevels, Tag};
@@ -57,10 +58,13 @@ impl Client {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let prefix = Bytes::copy_from_slice(prefix);
         let _writing = self.shared.heard.copies.writing(None);
+        let open = OpenCall::begin(&prefix, true, || timeline::request("flush", &prefix, "", 0));
         let request = FlushRequest { deadline_ms, wait_for_memory: true, prefix };
         let answer =
             self.over_channel(async |channel| AdminClient::new(channel).flush(self.request(request)).await);
-        let flushed = answer.await.map_err(undecided)?.into_inner();
+        let answer = answer.await.map_err(undecided);
+        open.end(answer.as_ref(), |_| "ok".to_owned());
+        let flushed = answer?.into_inner();
         let tag = Tag::from_bits(flushed.tag);
         let tag = tag.ok_or_else(|| ClientError::Protocol("a flush without its tag".into()))?;
         self.hear_tag(tag);
@@ -100,10 +104,15 @@ impl Client {
         pattern: Option<&[u8]>,
         count: u32,
     ) -> Result<Scanned, ClientError> {
+        let keys = pattern.unwrap_or(b"*");
+        let open =
+            OpenCall::begin(keys, false, || timeline::request("scan", keys, &format!("from {cursor}"), 0));
         let request = ScanRequest { cursor, pattern: pattern.map(|p| p.to_vec().into()), count };
         let answer =
             self.over_channel(async |channel| AdminClient::new(channel).scan(self.request(request)).await);
-        let page = answer.await?.into_inner();
+        let page = answer.await.map(tonic::Response::into_inner);
+        open.end(page.as_ref(), |page| format!("cursor {}, {:?}", page.cursor, page.keys));
+        let page = page?;
         let keys = page.keys.into_iter().map(Key::new).collect::<Result<_, _>>();
         Ok(Scanned {
             keys: keys.map_err(|error| ClientError::Protocol(error.to_string()))?,

@@ -72,6 +72,7 @@ mod span;
 mod stats;
 mod status;
 mod tiers;
+mod timeline;
 mod tls;
 mod token;
 mod topology;

@@ -40,19 +40,20 @@ pub(crate) fn request(op: &Op) -> Option<Box<str>> {
 /// Logs a call of [`request`].
 #[cold]
 pub(crate) fn answer(request: &str, answer: &Result<Answer, ClientError>) {
-    let result = answer.as_ref().map(|answer| {
-        let outcome = crate::call::outcome(answer).unwrap_or_default();
-        let found = summary(answer);
-        let tag = Tag::from_bits(outcome.tag).map(|tag| format!(", version {tag:?}"));
-        let flags = [
-            (outcome.hinted, ", hinted"),
-            (outcome.repaired, ", repaired"),
-            (outcome.superseded_by > 0, ", superseded"),
-        ];
-        let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
-        format!("{found}{}{flags}", tag.unwrap_or_default())
-    });
-    call(request, result);
+    call(request, answer.as_ref().map(|answer| format!("{}{}", summary(answer), version(answer))));
+}
+
+/// The version that an answer names, and what has happened to it.
+pub(crate) fn version(answer: &Answer) -> String {
+    let outcome = crate::call::outcome(answer).unwrap_or_default();
+    let tag = Tag::from_bits(outcome.tag).map(|tag| format!(", version {tag:?}"));
+    let flags = [
+        (outcome.hinted, ", hinted"),
+        (outcome.repaired, ", repaired"),
+        (outcome.superseded_by > 0, ", superseded"),
+    ];
+    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+    tag.unwrap_or_default() + &flags
 }
 
 /// Logs any call.
@@ -63,6 +64,6 @@ pub(crate) fn call(request: impl Display, result: Result<impl Display, &ClientEr
     }
 }
 
-fn at(level: i32) -> String {
+pub(crate) fn at(level: i32) -> String {
     kv::Consistency::level(level).ok().flatten().map(|level| format!(" at {level}")).unwrap_or_default()
 }

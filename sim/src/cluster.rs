@@ -93,6 +93,8 @@ pub(crate) struct Installation {
     pub(crate) joins: bool,
     /// `--replace`
     pub(crate) replaces: Option<NodeId>,
+    /// Settings as for `CONFIG SET`, which the node gets before it serves.
+    pub(crate) live: Vec<(String, String)>,
 }
 
 /// How a node is told to stop, and tells that it has, and whether its next start has all that it held.
@@ -168,6 +170,11 @@ impl Cluster {
             epoch,
             newest_record: AtomicU64::new(0),
         }
+    }
+
+    /// What a machine starts.
+    pub(crate) fn installation(&self, node: usize) -> Installation {
+        self.members[node].installed.lock().clone()
     }
 
     /// Replaces the node that a machine starts. [`Cluster::name`] stays that of the machine.
@@ -519,7 +526,7 @@ impl Cluster {
 impl Installation {
     /// With an empty disk.
     pub(crate) fn new(config: NodeConfig, start: StartOptions) -> Self {
-        Self { config, start, directory: Arc::default(), joins: false, replaces: None }
+        Self { config, start, directory: Arc::default(), joins: false, replaces: None, live: Vec::new() }
     }
 }
 
@@ -598,7 +605,7 @@ impl Boot {
         // A node that starts again draws new randomness, as it would in production.
         let boot = self.boots.fetch_add(1, Ordering::Relaxed);
         let seed = self.seed.derive(&format!("boot {boot}"));
-        let Installation { config, start, directory, joins, replaces } = self.installed.lock().clone();
+        let Installation { config, start, directory, joins, replaces, live } = self.installed.lock().clone();
         let name = config.node_id.clone();
         if self.begins_old && boot.is_multiple_of(2) {
             hooks::arm(OLD_PROTOCOL, name.as_str(), hooks::Quirk::Percent(100));
@@ -608,7 +615,12 @@ impl Boot {
         let snapshot = Some(directory.snapshot.clone() as _);
         let env = Env { clock: self.clock.clone(), seed, state: directory, snapshot };
         let ending = match self.start(config, start, env).await {
-            Ok(node) => self.serve(Arc::new(node), joins, replaces).await,
+            Ok(node) => {
+                for (name, value) in &live {
+                    node.live().set(&[(name, value)]).unwrap_or_else(|error| panic!("{error}"));
+                }
+                self.serve(Arc::new(node), joins, replaces).await
+            }
             Err(error) => Err(error),
         };
         match ending {

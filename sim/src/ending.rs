@@ -2,31 +2,44 @@
 //! last line of standard output.
 
 use crate::{
+    driver::{Ended, Outcome},
     report::Report,
-    run::Outcome,
-    timeline::{self, Note},
+    steps::{Taken, exchange::LIST_STEPS},
+    timeline,
 };
+use serde::Serialize;
 use std::{
-    fs,
+    env, fs,
     io::{self, Write, stderr, stdout},
     path::Path,
     process::ExitCode,
 };
 
-/// Tells of `outcome`. `replay` is how the page says that the run is repeated.
-pub fn tell(outcome: &Outcome, page: Option<&Path>, replay: &str) -> ExitCode {
-    tell_with_notes(outcome, &[], page, replay)
+#[derive(Serialize)]
+struct Told<'a> {
+    #[serde(flatten)]
+    report: Report,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    steps: &'a [Taken],
 }
 
-/// The same of a test, whose page shows its notes.
-pub(crate) fn tell_with_notes(
-    outcome: &Outcome,
-    notes: &[Note],
-    page: Option<&Path>,
-    replay: &str,
-) -> ExitCode {
-    match try_to_tell(outcome, notes, page, replay) {
-        Ok(()) if outcome.report.violations.is_empty() => ExitCode::SUCCESS,
+/// Tells of `outcome`. `replay` is how the page says that the run is repeated.
+pub fn tell(outcome: &Outcome, page: Option<&Path>, replay: &str) -> ExitCode {
+    let page = page.map(|file| (file, timeline::page(&outcome.report, &outcome.evidence, replay)));
+    exit_code(&outcome.report, try_to_tell(&outcome.report, &[], page))
+}
+
+/// Tells of a run with its whole timeline, and with its steps if a shrinking process has asked for them.
+pub(crate) fn tell_all(ended: &Ended, page: Option<&Path>, replay: &str) -> ExitCode {
+    let Ended { outcome: Outcome { report, evidence }, entries, steps } = ended;
+    let page = page.map(|file| (file, timeline::page_of(report, entries.clone(), &evidence.changes, replay)));
+    let steps = if env::var_os(LIST_STEPS).is_some() { &steps[..] } else { &[] };
+    exit_code(report, try_to_tell(report, steps, page))
+}
+
+fn exit_code(report: &Report, told: io::Result<()>) -> ExitCode {
+    match told {
+        Ok(()) if report.violations.is_empty() => ExitCode::SUCCESS,
         Ok(()) => ExitCode::FAILURE,
         Err(error) => {
             _ = writeln!(stderr(), "error: the run cannot be told of: {error}");
@@ -35,15 +48,16 @@ pub(crate) fn tell_with_notes(
     }
 }
 
-fn try_to_tell(outcome: &Outcome, notes: &[Note], page: Option<&Path>, replay: &str) -> io::Result<()> {
-    let report = Report { cpu_ms: cpu_ms(), ..outcome.report.clone() };
+fn try_to_tell(report: &Report, steps: &[Taken], page: Option<(&Path, String)>) -> io::Result<()> {
+    let report = Report { cpu_ms: cpu_ms(), ..report.clone() };
     for violation in &report.violations {
         writeln!(stderr(), "{violation}")?;
     }
-    if let Some(page) = page {
-        fs::write(page, timeline::page_with_notes(&report, &outcome.evidence, notes, replay))?;
+    if let Some((file, page)) = page {
+        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(file, page)?;
     }
-    writeln!(stdout(), "{}", serde_json::to_string(&report)?)
+    writeln!(stdout(), "{}", serde_json::to_string(&Told { report, steps })?)
 }
 
 /// The processor time of this thread, where the system tells.

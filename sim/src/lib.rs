@@ -11,12 +11,14 @@
 //! same run, byte for byte.
 //!
 //! - [`features`] are chosen by flags, and [`options`] draws every other parameter from the seed; [`fault`] is the vocabulary of what can go wrong.
+//! - `driver` makes every run, and `launch` chooses its workload. A workload writes its calls and faults into the `journal`, and asks
+//!   `steps` before each, so that every run has a timeline and can be shrunk.
 //! - `cluster` and `session` are the joints with the product: real nodes, the real client. The
 //!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
 //! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
 //!   [`transfers`] has the calls on several keys.
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs and rare situations.
-//! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` strings the phases together.
+//! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` has the phases of those workloads.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
 //! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
 //! - [`churn`] troubles the membership of a cluster, and judges its progress and the honesty of its checks.
@@ -107,8 +109,9 @@ pub mod timeline;
 pub mod transfers;
 
 mod application;
+mod steps;
 
-pub use application::{SimCluster, Simulation};
+pub use application::{SimCluster, SimHost, Simulation};
 pub use shoal_models::{handover, model, watermark};
 
 #[cfg(madsim)]
@@ -116,9 +119,13 @@ mod cluster;
 #[cfg(madsim)]
 mod disk;
 #[cfg(madsim)]
+mod driver;
+#[cfg(madsim)]
 pub mod ending;
 #[cfg(madsim)]
 mod journal;
+#[cfg(madsim)]
+mod launch;
 #[cfg(madsim)]
 mod nemesis;
 #[cfg(madsim)]
@@ -130,7 +137,11 @@ mod watch;
 #[cfg(madsim)]
 mod workload;
 #[cfg(madsim)]
-pub use run::{Outcome, run_atomic, run_loaders, run_scenario};
+pub use {
+    driver::Outcome,
+    launch::run_and_tell,
+    run::{run_atomic, run_loaders, run_scenario},
+};
 
 #[cfg(not(madsim))]
 pub mod runner;

@@ -44,7 +44,7 @@ impl Nemesis {
         let mut redraws = if self.world.options.is_hot() { REDRAWS } else { 0 };
         while let Some(kind) = self.kinds.choose(&mut rng).copied() {
             self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
-            if *self.stop.borrow() {
+            if self.is_done(lane) {
                 return;
             }
             // Where all calls on some keys are to take effect in one order, the first key is one of them.
@@ -62,6 +62,9 @@ impl Nemesis {
                 .take(mem::take(&mut redraws))
                 .find(|it| it.nodes.iter().any(|node| owners.contains(node)));
             let fault = aimed.or_else(|| drawn.next()).expect("the draws have no end");
+            if !self.admits(lane).await {
+                continue;
+            }
             self.inject(fault, key).await;
             // Memory may be lost on one node at a time only.
             if !kind.is_weather() && !kind.is_change() && !self.await_ready(RECOVERY).await {
@@ -100,13 +103,26 @@ impl Nemesis {
             }
         }
         let undone = self.world.journal.now();
-        self.world.journal.note(format!("end of {incident}"));
+        self.world.journal.undo_incident(&incident);
         if fault.kind.takes_nodes_out() && self.await_ready(RECOVERY).await && fault.kind == FaultKind::Pause
         {
             hooks::sometimes("paused node returned");
         }
         let to = self.world.journal.now().max(settled(fault.kind, incident.from, undone));
         self.world.journal.end_incident(&incident, to);
+    }
+
+    fn is_done(&self, lane: &str) -> bool {
+        *self.stop.borrow() || self.world.journal.steps.has_more(lane) == Some(false)
+    }
+
+    /// Returns whether to inject the next fault, when it is time to.
+    async fn admits(&mut self, lane: &str) -> bool {
+        tokio::select! {
+            biased;
+            _ = self.stop.wait_for(|stop| *stop) => false,
+            passes = self.world.journal.steps.fault(lane) => passes,
+        }
     }
 
     /// Lets time pass, unless it is time to stop.

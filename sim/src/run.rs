@@ -1,4 +1,4 @@
-//! One seed from boot to verdict.
+//! The workloads whose history Shoal's invariants judge: `plain`, `hot`, `atomic` and `transfers`.
 //!
 //! A run has five phases:
 //!
@@ -12,19 +12,21 @@
 
 use crate::{
     SimCluster,
-    application::driver::{Driver, PERFECT},
+    application::{
+        controls::{Controls, PERFECT},
+        hosts::Hosts,
+    },
     atomic::{calls::Hearsay, collection::Collection},
     cluster::{Cluster, set_weather},
     content::KeyId,
+    driver::{self, Ended, Outcome, Verdict},
     evidence::Evidence,
     fault::FaultKind,
     features::Workload,
-    history::History,
     invariants::{self, Violation},
     journal::Journal,
     nemesis::Nemesis,
     options::Options,
-    report::Report,
     scenario::Scenario,
     scripts::{
         atomic::{self, Move},
@@ -36,7 +38,6 @@ use crate::{
     workload::{self, World, transfers::Ledger},
 };
 use futures::future::join_all;
-use madsim::runtime::Runtime;
 use shoal_membership::hooks;
 use std::{
     sync::{Arc, atomic::AtomicU32},
@@ -53,42 +54,8 @@ const CONVERGENCE_LIMIT: Duration = Duration::from_secs(60);
 const CONVERGENCE_POLL: Duration = Duration::from_millis(500);
 /// How long after the last call a node may still run tasks that it did not run at first.
 const TASKS_LIMIT: Duration = Duration::from_secs(30);
-/// Whatever is not done by then hangs.
-const RUN_LIMIT: Duration = Duration::from_secs(600);
 /// No other client has a number near this one.
 const FIRST_AUDITOR: u16 = 60_000;
-
-/// A run that ended.
-pub struct Outcome {
-    /// What it tells.
-    pub report: Report,
-    /// What it left behind.
-    pub evidence: Evidence,
-}
-
-impl Outcome {
-    /// That of a run with judges of its own. Its evidence stays empty.
-    pub(crate) fn judged(options: Options, journal: &Journal, violations: Vec<Violation>) -> Self {
-        let (operations, _, incidents, trace_hash) = journal.close();
-        let history = History {
-            replicas: options.replicas,
-            epoch: journal.epoch(),
-            clock_bound: Options::CLOCK_BOUND,
-            call_timeout: options.request_timeout,
-            operations,
-        };
-        let (changes, tenures, peaks, at_heal, converged) = Default::default();
-        let evidence =
-            Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged };
-        let report = Report {
-            simulated_ms: journal.elapsed().as_millis() as u64,
-            messages: journal.messages(),
-            trace_hash,
-            ..Report::new(options, &evidence, violations)
-        };
-        Self { report, evidence }
-    }
-}
 
 /// Makes the run that `scenario` describes, after `prepare` has set up what else the process needs.
 ///
@@ -97,43 +64,36 @@ impl Outcome {
 /// which order a watch channel wakes its receivers): a hash map made earlier would take its seed from the machine.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario.options.seed, prepare, run(scenario.clone(), None, None))
+    drive(scenario.clone(), None, None, prepare).outcome
 }
 
 /// The same with atomic operations in the place of plain calls. `moves` are made beside the scenario's faults.
 #[must_use]
 pub fn run_atomic(scenario: &Scenario, moves: Vec<Move>, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario.options.seed, prepare, run(scenario.clone(), Some(moves), None))
+    drive(scenario.clone(), Some(moves), None, prepare).outcome
 }
 
 /// The same with processes that load rows from a source.
 #[must_use]
 pub fn run_loaders(scenario: &Scenario, moves: Vec<leases::Move>, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario.options.seed, prepare, run(scenario.clone(), None, Some(moves)))
+    drive(scenario.clone(), None, Some(moves), prepare).outcome
 }
 
-pub(crate) fn simulate(seed: u64, prepare: impl FnOnce(), run: impl Future<Output = Outcome>) -> Outcome {
-    let runtime = runtime(seed);
-    prepare();
-    let outcome = runtime.block_on(run);
-    // The process ends now; tearing down tasks outside of the simulation would only risk a panic.
-    std::mem::forget(runtime);
-    outcome
+pub(crate) fn drive(
+    scenario: Scenario,
+    atomic: Option<Vec<Move>>,
+    loads: Option<Vec<leases::Move>>,
+    prepare: impl FnOnce(),
+) -> Ended {
+    driver::run(scenario.options.clone(), prepare, async |journal| {
+        play(Phases::boot(journal, scenario, atomic), loads).await
+    })
 }
 
-/// The simulator of one run.
-pub(crate) fn runtime(seed: u64) -> Runtime {
-    let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-    runtime.set_time_limit(RUN_LIMIT);
-    hooks::seed(seed);
-    runtime
-}
-
-async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<leases::Move>>) -> Outcome {
-    let mut phases = Phases::boot(scenario, atomic);
+async fn play(mut phases: Phases, loads: Option<Vec<leases::Move>>) -> Verdict {
     if !phases.await_boot().await {
         phases.object("boot", format!("nodes {:?} never became ready", phases.cluster.unready()));
-        return phases.report();
+        return phases.verdict();
     }
     if phases.options.is_hot() {
         phases.scenario.judges.push(invariants::copies::check);
@@ -151,10 +111,11 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
         phases.violations.extend(invariants::leases::check(&events));
         phases.check_tasks(tasks).await;
         // The other judges do not know these values.
-        let mut outcome = phases.report();
-        (outcome.report.checked, outcome.report.operations) =
-            (invariants::leases::COUNT, events.len() as u64);
-        return outcome;
+        return Verdict {
+            checked: invariants::leases::COUNT,
+            operations: Some(events.len() as u64),
+            ..phases.verdict()
+        };
     }
     phases.under_faults().await;
     phases.judge().await;
@@ -163,7 +124,7 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     if !phases.options.has_second_region() {
         phases.check_tasks(tasks).await;
     }
-    phases.report()
+    phases.verdict()
 }
 
 pub(crate) struct Phases {
@@ -172,9 +133,8 @@ pub(crate) struct Phases {
     atomic: Option<Vec<Move>>,
     ledger: Option<Arc<Ledger>>,
     options: Arc<Options>,
-    cluster: Arc<Cluster>,
-    pub(crate) journal: Arc<Journal>,
-    watch: Watch,
+    pub(crate) cluster: Arc<Cluster>,
+    journal: Arc<Journal>,
     /// The stores at the heal and once they agreed, if the run has come so far.
     snapshots: Option<(Snapshot, Snapshot)>,
     violations: Vec<Violation>,
@@ -182,9 +142,8 @@ pub(crate) struct Phases {
 
 impl Phases {
     /// Starts the nodes. They still have to find each other.
-    pub(crate) fn boot(scenario: Scenario, atomic: Option<Vec<Move>>) -> Self {
+    pub(crate) fn boot(journal: Arc<Journal>, scenario: Scenario, atomic: Option<Vec<Move>>) -> Self {
         let options = Arc::new(scenario.options.clone());
-        let journal = Arc::new(Journal::new());
         set_weather(options.weather);
         let region = |number| {
             let has_regions = atomic.is_some() && options.has_second_region();
@@ -194,22 +153,12 @@ impl Phases {
         };
         let (cluster, abroad) =
             (region(0).unwrap_or_else(|| Arc::new(Cluster::boot(&options, journal.epoch()))), region(1));
-        let watch = Watch::start(cluster.clone(), journal.clone());
+        Watch::start(cluster.clone(), journal.clone());
         let is_scripted = atomic.iter().flatten().any(|next| matches!(next, Move::Call(..)));
         let habits =
             (atomic.is_some() && options.workload() == Workload::Transfers).then(|| Habits::of(&options));
         let ledger = is_scripted.then(Habits::default).or(habits).map(|habits| Ledger::new(habits, abroad));
-        Self {
-            scenario,
-            atomic,
-            ledger,
-            options,
-            cluster,
-            journal,
-            watch,
-            snapshots: None,
-            violations: Vec::new(),
-        }
+        Self { scenario, atomic, ledger, options, cluster, journal, snapshots: None, violations: Vec::new() }
     }
 
     pub(crate) async fn await_boot(&self) -> bool {
@@ -218,21 +167,26 @@ impl Phases {
 
     /// Safety: clients work while faults come and go. Ends when the clients are done and every fault is undone.
     async fn under_faults(&self) {
-        let SimCluster(driver) = self.start_faults();
-        join_all(workload::start(&driver.world)).await;
-        // Where nobody but the script calls, the run lasts as long as the script.
+        let SimCluster(controls) = self.start_faults(Arc::default());
+        join_all(workload::start(&controls.world)).await;
+        // Where nobody but the script calls, the run lasts as long as the script. A shrunk run lasts as long as its faults.
         let is_script_alone = self.options.clients == 0 && self.scenario.script.is_some();
-        driver.stop.send_replace(!is_script_alone);
-        driver.await_lanes().await;
+        controls.stop.send_replace(!is_script_alone && !self.lacks_calls());
+        controls.await_lanes().await;
+    }
+
+    /// Whether shrinking has left out calls.
+    fn lacks_calls(&self) -> bool {
+        self.journal.steps.is_shrunk() && self.journal.steps.calls() < self.options.operations as usize
     }
 
     /// Begins the script, or the drawn faults.
-    pub(crate) fn start_faults(&self) -> SimCluster {
+    pub(crate) fn start_faults(&self, hosts: Arc<Hosts>) -> SimCluster {
         self.journal.trace(&"faults");
         let (weather, others): (Vec<FaultKind>, Vec<FaultKind>) =
             self.options.faults.iter().partition(|kind| kind.is_weather());
         let (members, trouble) = others.into_iter().partition(|kind| kind.is_change());
-        let cluster = SimCluster(Arc::new(self.driver()));
+        let cluster = SimCluster(Arc::new(Controls::new(self.world(), hosts)));
         let nemesis = |kinds| {
             let (world, stop) = (cluster.0.world.clone(), cluster.0.stop.subscribe());
             Nemesis { kinds, world, cluster: cluster.clone(), stop }
@@ -257,10 +211,10 @@ impl Phases {
 
     /// Heals, and collects what the judges need.
     pub(crate) async fn judge(&mut self) {
-        self.journal.trace(&"heal");
+        self.journal.note("all faults have ended; the remaining calls are the final checks");
         set_weather(PERFECT);
         let at_heal = self.snapshot();
-        if let Err(why) = self.driver().await_health().await {
+        if let Err(why) = self.await_health().await {
             self.object("recovery", why);
         }
         let converged = self.converge(&at_heal).await;
@@ -346,51 +300,43 @@ impl Phases {
         }
     }
 
-    /// The outcome of a test. Shoal's judges have a say if their phases have run, and know only their own keys.
-    pub(crate) fn report_of_test(mut self, failure: Option<Violation>) -> Outcome {
+    /// The verdict of the judges beside a test. They know only their own keys.
+    pub(crate) fn verdict_beside_test(mut self) -> Verdict {
         let snapshots = self.snapshots.iter_mut().flat_map(|(at_heal, converged)| [at_heal, converged]);
         let stores = snapshots.flat_map(|snapshot| snapshot.stores.values_mut());
         stores.for_each(|store| store.retain(|key, _| KeyId::parse(key).is_some()));
-        let is_judged = self.snapshots.is_some();
-        let mut outcome = self.report();
+        let lacks_calls = self.journal.steps.omitted_calls() > 0;
         // A test may be over before a fault has met a call.
-        outcome.report.violations.retain(|it| is_judged && it.invariant != Report::FAULTS_BITE);
-        outcome.report.violations.extend(failure);
-        outcome
+        Verdict { needs_faults: false, ..self.check(lacks_calls) }
     }
 
-    fn report(mut self) -> Outcome {
+    fn verdict(self) -> Verdict {
+        let lacks_calls = self.lacks_calls();
+        self.check(lacks_calls)
+    }
+
+    fn check(mut self, lacks_calls: bool) -> Verdict {
         let (at_heal, converged) = self.snapshots.take().unwrap_or_default();
-        let evicts = self.evicts();
-        let simulated_ms = u64::try_from(self.journal.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let (epoch, messages) = (self.cluster.epoch(), self.journal.messages());
-        let (operations, exchanges, incidents, trace_hash) = self.journal.close();
-        let history = History {
-            replicas: self.options.replicas,
-            epoch,
-            clock_bound: Options::CLOCK_BOUND,
-            call_timeout: self.options.request_timeout,
-            operations,
-        };
-        let (changes, peaks, tenures) = self.watch.close();
-        let evidence = Evidence { history, incidents, changes, tenures, peaks, evicts, at_heal, converged };
+        let mut evidence =
+            Evidence { evicts: self.evicts(), at_heal, converged, ..self.journal.evidence(&self.options) };
+        evidence.history.epoch = self.cluster.epoch();
         let mut violations = self.violations;
         let (found, checked) = match (self.ledger, self.atomic) {
             (Some(ledger), _) => (
                 invariants::transfers::check_all(&evidence, &ledger.records.lock()),
                 invariants::transfers::COUNT,
             ),
-            (None, Some(_)) => {
-                (invariants::atomic::check_all(&evidence, &exchanges), invariants::atomic::COUNT)
-            }
+            (None, Some(_)) => (
+                invariants::atomic::check_all(&evidence, &self.journal.exchanges()),
+                invariants::atomic::COUNT,
+            ),
             (None, None) => (invariants::check_all(&evidence), invariants::binding(&evidence).count()),
         };
         violations.extend(found);
         violations.extend(self.scenario.judges.iter().flat_map(|judge| judge(&evidence)));
-        let report = Report::new(Options::clone(&self.options), &evidence, violations);
-        let report =
-            Report { simulated_ms, messages, trace_hash, checked, situations: hooks::met(), ..report };
-        Outcome { report, evidence }
+        // Any run would miss the floors with only its failed calls.
+        violations.retain(|violation| !lacks_calls || violation.invariant != invariants::availability::NAME);
+        Verdict { violations, checked, evidence: Some(evidence), needs_faults: true, ..Verdict::default() }
     }
 
     /// Whether the judges must allow for evictions. Flash may have taken every value that memory had no room for.
@@ -399,8 +345,8 @@ impl Phases {
             && (self.options.flash().is_none() || hooks::met().get("value evicted") > Some(&0))
     }
 
-    pub(crate) fn driver(&self) -> Driver {
-        Driver::new(self.world())
+    pub(crate) async fn await_health(&self) -> Result<(), String> {
+        Controls::new(self.world(), Arc::default()).await_health().await
     }
 
     fn world(&self) -> World {
@@ -425,6 +371,6 @@ impl Phases {
     }
 
     fn object(&mut self, what: &str, why: String) {
-        self.violations.push(Violation::new(what, why));
+        self.violations.push(self.journal.dated(Violation::new(what, why)));
     }
 }

@@ -64,7 +64,7 @@ mod simulated {
         let mut words = env::args().skip(1);
         let seed = words.next().and_then(|seed| seed.parse().ok()).unwrap_or(1);
         let page = words.next().map(PathBuf::from);
-        let outcome = run::run_scenario(&draw(seed), || ());
-        ending::tell(&outcome, page.as_deref(), "the scenario again with this seed")
+        let ended = run::drive(draw(seed), None, None, || ());
+        ending::tell_all(&ended, page.as_deref(), "the scenario again with this seed")
     }
 }

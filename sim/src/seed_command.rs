@@ -4,12 +4,8 @@
 
 use anyhow::{Context, bail};
 use shoal_sim::{
-    churn, ending,
-    features::{Features, Workload},
-    full,
     options::{Cut, Options, Profile},
-    queues, regions, run_atomic, run_loaders, run_scenario,
-    scenario::Scenario,
+    run_and_tell,
     scripts::{self, Script},
 };
 use std::{
@@ -43,44 +39,8 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     if mutant.is_some() && mutant != active {
         return again_with(mutant.as_deref().unwrap_or_default());
     }
-    let workload = Features::of(seed).0.workload;
-    if script.is_none() && workload == Workload::Queues {
-        return Ok(queues::run(&cut.of(Options::draw(seed, profile)), page.as_deref(), &replay));
-    }
-    if script.is_none() && matches!(workload, Workload::Full | Workload::Fleet | Workload::Churn) {
-        let run = if workload == Workload::Churn { churn::run } else { full::run };
-        let mut outcome = run(Options::draw(seed, profile), log_to_stderr);
-        outcome.report.mutant = active;
-        return Ok(ending::tell(&outcome, None, &replay));
-    }
-    if let Some(code) = script.and_then(|it| queues::run_script(it, seed, page.as_deref(), &replay)) {
-        return Ok(code);
-    }
-    if let Some(mut outcome) = script.and_then(|it| full::run_script(it, seed, log_to_stderr)) {
-        outcome.report.mutant = active;
-        return Ok(ending::tell(&outcome, None, &replay));
-    }
-    let drawn = || (workload == Workload::Regions).then(|| regions::Plan::draw(seed));
-    if let Some(plan) = script.map_or_else(drawn, scripts::regions::plan) {
-        let options = script.map_or_else(|| Options::draw(seed, profile), |it| it.scenario(seed).options);
-        let mut outcome = regions::run(plan, options, log_to_stderr);
-        outcome.report.mutant = active;
-        return Ok(ending::tell(&outcome, None, &replay));
-    }
-    let scenario = match script {
-        Some(script) => script.scenario(seed),
-        None => Scenario::drawn(cut.of(Options::draw(seed, profile))),
-    };
-    let is_atomic = matches!(workload, Workload::Atomic | Workload::Transfers);
-    let mut outcome = match script.map_or(is_atomic.then(Vec::new), scripts::atomic::moves) {
-        Some(moves) => run_atomic(&scenario, moves, log_to_stderr),
-        None if let Some(moves) = script.and_then(|it| scripts::leases::moves(it, &scenario.options)) => {
-            run_loaders(&scenario, moves, log_to_stderr)
-        }
-        None => run_scenario(&scenario, log_to_stderr),
-    };
-    outcome.report.mutant = active;
-    Ok(ending::tell(&outcome, page.as_deref(), &replay))
+    let drawn = cut.of(Options::draw(seed, profile));
+    Ok(run_and_tell(script, drawn, active, page.as_deref(), &replay, log_to_stderr))
 }
 
 fn log_to_stderr() {

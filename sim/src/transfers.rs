@@ -8,6 +8,7 @@ use crate::{
     content::{KeyId, WriteId},
     history::{Operation, SimTime},
     options::Options,
+    timeline::shown,
 };
 use rand::{RngExt, rngs::StdRng};
 use shoal_proto::types::{Consistency, Output};
@@ -62,7 +63,16 @@ pub struct Record {
 }
 
 impl Record {
-    /// The call as a write of the first key, for the timeline and for counts of calls and failures.
+    /// The call as the timeline shows it, and as violations name it.
+    pub(crate) fn line(&self) -> String {
+        let Self { number, call, start, end, answer } = self;
+        format!(
+            "[{start} {end}] call {number}: {call:?} -> {}",
+            answer.as_ref().map_or("failed".to_owned(), shown)
+        )
+    }
+
+    /// The call as a write of the first key, for counts of calls and failures.
     #[must_use]
     pub fn outline(&self, via: usize) -> Operation {
         let Self { start, end, .. } = *self;

@@ -3,22 +3,19 @@
 use crate::{
     cluster::{Cluster, RecordNumber},
     evidence::{Change, Health, Peak, Tenure},
+    history::SimTime,
     journal::Journal,
 };
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use parking_lot::Mutex;
+use std::{collections::BTreeMap, mem, slice, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Time between two looks.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// What was seen so far.
-#[derive(Clone, Default)]
-pub(crate) struct Watch(Arc<Mutex<Sightings>>);
+#[derive(Default)]
+pub(crate) struct Watch(Mutex<Sightings>);
 
 #[derive(Default)]
 struct Sightings {
@@ -30,43 +27,58 @@ struct Sightings {
 }
 
 impl Watch {
-    /// Looks until the run ends.
-    pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) -> Self {
-        let watch = Self::default();
-        let watching = watch.clone();
+    /// Looks until the run ends, at all that the invariants need.
+    pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) {
+        Self::repeat(journal, move |seen, now| {
+            seen.note_health(slice::from_ref(&cluster), now);
+            seen.note_contents(&cluster, now);
+        });
+    }
+
+    /// Looks only at the health of the nodes, for the timeline. They are numbered through all `clusters`.
+    pub(crate) fn health(clusters: Vec<Arc<Cluster>>, journal: Arc<Journal>) {
+        Self::repeat(journal, move |seen, now| seen.note_health(&clusters, now));
+    }
+
+    /// Hands out what was seen.
+    pub(crate) fn close(&self) -> (Vec<Change>, BTreeMap<usize, Peak>, Vec<Tenure>) {
+        let seen = mem::take(&mut *self.0.lock());
+        (seen.changes, seen.peaks, seen.tenures)
+    }
+
+    fn repeat(journal: Arc<Journal>, look: impl Fn(&mut Sightings, SimTime) + Send + 'static) {
         madsim::task::spawn(async move {
             loop {
-                watching.look(&cluster, &journal);
+                look(&mut journal.watch.0.lock(), journal.now());
                 sleep(LOOK).await;
             }
         });
-        watch
+    }
+}
+
+impl Sightings {
+    fn note_health(&mut self, clusters: &[Arc<Cluster>], at: SimTime) {
+        let nodes = clusters.iter().flat_map(|cluster| (0..cluster.size()).map(|node| cluster.health(node)));
+        for (node, health) in nodes.enumerate() {
+            if self.health.insert(node, health) != Some(health) {
+                self.changes.push(Change { at, node, to: health });
+            }
+        }
     }
 
-    fn look(&self, cluster: &Cluster, journal: &Journal) {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((record, owners)) = cluster.owners_unless(seen.record) {
-            seen.record = Some(record);
-            seen.tenures.push(Tenure { from: journal.now(), owners });
+    fn note_contents(&mut self, cluster: &Cluster, now: SimTime) {
+        if let Some((record, owners)) = cluster.owners_unless(self.record) {
+            self.record = Some(record);
+            self.tenures.push(Tenure { from: now, owners });
         }
         for node in 0..cluster.size() {
-            let health = cluster.health(node);
-            if seen.health.insert(node, health) != Some(health) {
-                seen.changes.push(Change { at: journal.now(), node, to: health });
-            }
             let Some(held) = cluster.held(node) else { continue };
-            let peak = seen.peaks.entry(node).or_default();
+            let peak = self.peaks.entry(node).or_default();
             *peak = Peak {
                 bytes: peak.bytes.max(held.bytes),
                 hint_bytes: peak.hint_bytes.max(held.hint_bytes),
                 ..held
             };
         }
-    }
-
-    /// Hands out what was seen.
-    pub(crate) fn close(&self) -> (Vec<Change>, BTreeMap<usize, Peak>, Vec<Tenure>) {
-        let seen = mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        (seen.changes, seen.peaks, seen.tenures)
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     options::{Access, Options},
     scenario::{Call, Calls},
     session::{self, Session},
+    timeline::Entry,
 };
 use futures::future::join_all;
 use madsim::{
@@ -70,10 +71,18 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Takes one call from the budget, if any is left.
-    fn take_call(&self) -> bool {
-        self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    /// Takes one call from the budget, if any is left. In a shrunk run, each client goes on until its last selected call.
+    fn take_call(&self, client: u16) -> bool {
+        let take = || {
+            self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+        };
+        self.journal.steps.has_more(&actor(client)).unwrap_or_else(take)
     }
+}
+
+/// The name under which a client takes its steps.
+fn actor(client: u16) -> String {
+    format!("client-{client}")
 }
 
 /// Makes one call at QUORUM without waiting for it, by a client of its own.
@@ -232,7 +241,7 @@ impl Client {
             Some(calls) => {
                 for turn in 0.. {
                     let Some(call) = calls(self.number, turn) else { return };
-                    self.take_turn(|_| call).await;
+                    self.take_turn(turn, Some(call)).await;
                 }
             }
             None if self.number == pipeline::CLIENT && self.world.options.has_pipelines() => {
@@ -243,15 +252,33 @@ impl Client {
     }
 
     async fn work_by_lot(&mut self) {
-        while self.world.take_call() {
-            self.take_turn(Self::draw).await;
+        for turn in 0.. {
+            if !self.world.take_call(self.number) {
+                return;
+            }
+            self.take_turn(turn, None).await;
         }
     }
 
-    async fn take_turn(&mut self, call: impl FnOnce(&mut Self) -> Call) {
+    /// Thinks, and returns the node and the time of the next call, unless shrinking leaves it out.
+    async fn begin_turn(&mut self, turn: u32, contact: Option<usize>) -> Option<(usize, Duration)> {
+        // Each turn has a stream of its own, so that it draws the same whatever became of the earlier ones.
+        self.rng = self.world.options.stream(&format!("client {} turn {turn}", self.number));
         self.think().await;
-        let node = self.choose_node();
-        let Call { key, action, level, bytes } = call(self);
+        let any = self.world.cluster.up().choose(&mut self.rng).copied().unwrap_or(0);
+        self.world.journal.steps.call_via(&actor(self.number), contact.unwrap_or(any)).await
+    }
+
+    /// Makes `call`, or a drawn one.
+    async fn take_turn(&mut self, turn: u32, call: Option<Call>) {
+        let contact = self.session.as_ref().and_then(|session| session.node);
+        let Some((node, time)) = self.begin_turn(turn, contact).await else { return };
+        let Call { key, action, level, bytes } =
+            call.unwrap_or_else(|| calls::draw(&self.world.options, time, &mut self.rng));
+        if action != Action::Flush {
+            self.world.journal.steps.name_key(&key.to_string());
+        }
+        self.sequence = turn;
         let operation = Box::pin(self.perform(node, key, action, level, bytes)).await;
         let is_bound = self.access == Access::Contact;
         if (is_bound && operation.reached().is_none()) || self.rng.random_ratio(WANDER_PERCENT, 100) {
@@ -268,16 +295,6 @@ impl Client {
             self.rng.random_range(Duration::ZERO..=longest)
         };
         sleep(pause).await;
-    }
-
-    /// The node it is connected to, or any that is up.
-    fn choose_node(&mut self) -> usize {
-        let connected = self.session.as_ref().and_then(|session| session.node);
-        connected.or_else(|| self.world.cluster.up().choose(&mut self.rng).copied()).unwrap_or(0)
-    }
-
-    fn draw(&mut self) -> Call {
-        calls::draw(&self.world.options, self.world.journal.elapsed(), &mut self.rng)
     }
 
     /// Makes one call and writes it down.
@@ -300,7 +317,7 @@ impl Client {
         let start = self.world.journal.now();
         let (via, answer) = match (connected, &self.session) {
             (Ok(()), Some(session)) => {
-                (session.node, session.call(&session::Call { action, write, size, level }).await)
+                (session.node, Box::pin(session.call(&session::Call { action, write, size, level })).await)
             }
             (Err(error), _) => (Some(node), Answer::Failed { maybe: false, error }),
             (Ok(()), None) => unreachable!("connecting leaves a session"),
@@ -361,7 +378,7 @@ impl Client {
         let WriteId { client, sequence, key } = write;
         let end = self.world.journal.now();
         let operation = Operation { client, sequence, via, key, action, level, start, end, answer };
-        self.world.journal.operation(operation.clone());
+        self.world.journal.operation(operation.clone(), Entry::of(&operation, operation.to_string()));
         operation
     }
 }

@@ -1,6 +1,10 @@
 //! Tests of other people's code, as they write them. `simulation.rs` builds these for the simulator, and runs them.
 #![cfg(madsim)]
 
+#[path = "application/failures.rs"]
+mod failures;
+#[path = "application/hosts.rs"]
+mod hosts;
 #[path = "application/latency.rs"]
 mod latency;
 #[expect(unreachable_pub, reason = "it is the root of a crate")]
@@ -9,7 +13,7 @@ mod shop;
 
 use shoal_client::{CallOptions, Consistency, Key, Value};
 use shoal_sim::{Simulation, fault::FaultKind};
-use std::{collections::HashSet, env, fs, process::Command, time::Duration};
+use std::time::Duration;
 
 #[test]
 fn writes_at_quorum_outlive_a_node() {
@@ -92,44 +96,6 @@ fn a_test_may_have_several_simulations() {
 #[should_panic(expected = "time limit exceeded")]
 fn a_test_that_hangs_fails() {
     Simulation::with_nodes(1).time_limit(Duration::from_secs(20)).run(async |_| std::future::pending().await);
-}
-
-/// The next test runs it, too.
-#[test]
-#[should_panic(expected = "<b>wrong")]
-fn failing() {
-    Simulation::with_nodes(3).faults(FaultKind::ALL).run(async |cluster| {
-        let client = cluster.client().await;
-        for number in (0..30).collect::<HashSet<u32>>() {
-            client.get(Key::new(number.to_string())?, &CallOptions::default()).await.ok();
-            cluster.sleep(Duration::from_millis(200)).await;
-        }
-        tracing::info!(answer = 42, "the end");
-        panic!("<b>wrong");
-    });
-}
-
-#[test]
-fn a_failure_tells_how_to_repeat_it_byte_for_byte_and_leaves_a_timeline() {
-    let fail = |seed| {
-        let mut command = Command::new(env::current_exe().unwrap());
-        // A backtrace names its thread, whose id differs.
-        command.args(["--exact", "failing", "--nocapture"]).env("RUST_BACKTRACE", "0");
-        let output = command.env("SHOAL_SEEDS", seed).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        said[said.find(&format!("seed {seed} failed")).expect(&said)..].to_owned()
-    };
-    let said = fail("917");
-    let fact =
-        |said: &str, name| said.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned();
-    assert!(fact(&said, "replay:").starts_with("SHOAL_SEEDS=917 cargo test -p shoal-sim -- --exact failing"));
-    let page = fs::read_to_string(fact(&said, "timeline:")).unwrap();
-    for part in ["&lt;b&gt;wrong", "the end answer=42", "get 29: ", "class=\"fault\"", "application.rs"] {
-        assert!(page.contains(part), "{part}");
-    }
-    assert_eq!(said, fail("917"));
-    assert_eq!(page, fs::read_to_string(fact(&said, "timeline:")).unwrap());
-    assert_ne!(fact(&said, "trace:"), fact(&fail("918"), "trace:"));
 }
 
 /// What only a build for the simulator has of the last release's API. `node/tests/released/api/` pins the rest.

@@ -149,6 +149,8 @@ fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
     // A stale price is rare, and its test ends at the first.
     for (filter, seeds) in [("--skip=prices_at_one", "1..3"), ("prices_at_one", "1..200")] {
         let (mut cargo, _) = cargo("test").unwrap();
+        // The tests of shrinking turn it on again.
+        cargo.env("SHOAL_SHRINK", "0");
         let output =
             cargo.args(["--test", "application", "--", filter]).env("SHOAL_SEEDS", seeds).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

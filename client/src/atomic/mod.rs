@@ -7,6 +7,7 @@ mod types;
 
 pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
 
+use crate::timeline::{self, OpenCall};
 use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms, span::CallSpan};
 use shoal_proto::types::{Key, Value};
 use shoal_proto::wire::atomic::v1::{
@@ -183,12 +184,16 @@ impl Client {
         let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
         let (name, level) = operation.describe();
         let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
+        let open = OpenCall::begin(key.as_bytes(), operation.writes(), || {
+            timeline::request(name, key.as_bytes(), &operation.show_arguments(), level)
+        });
         // Too large to lie in the future of every caller.
         let answer =
             Box::pin(attempts::run(self, key.clone(), operation, self.patience(options), &mut span)).await;
         self.shared.counters.latency.record(begun.elapsed());
         let outcome = answer.as_ref().map(O::outcome);
         span.end(outcome);
+        open.end(answer.as_ref(), O::show_answer);
         crate::trace::call(format_args!("{name} {}", key.as_bytes().escape_ascii()), outcome);
         answer.inspect_err(|_| self.shared.counters.failures.count())
     }

@@ -1,6 +1,6 @@
 //! What attempts send.
 
-use crate::{Client, config::MAX_MESSAGE_BYTES};
+use crate::{Client, config::MAX_MESSAGE_BYTES, timeline};
 use bytes::Bytes;
 use shoal_proto::wire::atomic::v1::{
     self as atomic, atomic_client::AtomicClient, perform_request, perform_response::Answer,
@@ -34,6 +34,16 @@ pub(crate) trait Operation: Clone {
     /// An answer in one word, for traces.
     fn outcome(_: &Self::Answer) -> &'static str {
         "ok"
+    }
+
+    /// Its arguments, for the simulator's timeline.
+    fn show_arguments(&self) -> String {
+        String::new()
+    }
+
+    /// A whole answer, for the simulator's timeline.
+    fn show_answer(answer: &Self::Answer) -> String {
+        Self::outcome(answer).to_owned()
     }
 
     fn send(
@@ -75,6 +85,31 @@ impl Operation for perform_request::Operation {
         }
     }
 
+    fn show_arguments(&self) -> String {
+        match self {
+            Self::Read(_) => String::new(),
+            Self::CompareAndSet(it) => {
+                let new = it.value.as_deref().map_or("nothing".to_owned(), |new| timeline::value(Some(new)));
+                format!("if {} to {new}{}", timeline::fields(it.expected.as_ref()), timeline::ttl(it.ttl_ms))
+            }
+            Self::Increment(it) => format!("by {}{}", it.amount, timeline::ttl(it.ttl_ms)),
+            Self::Lock(it) => format!("for {} ms", it.ttl_ms),
+            Self::Renew(it) => format!("token {} for {} ms", it.token, it.ttl_ms),
+            Self::Unlock(it) => format!("token {}", it.token),
+            Self::RateLimit(it) => format!("{it:?}"),
+        }
+    }
+
+    fn show_answer(answer: &Self::Answer) -> String {
+        match answer {
+            Some(Answer::Found(found)) => {
+                format!("{}, revision {}", timeline::value(found.value.as_deref()), found.revision)
+            }
+            Some(Answer::Token(0) | Answer::Held(_)) => Self::outcome(answer).to_owned(),
+            other => timeline::fields(other.as_ref()),
+        }
+    }
+
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Self::Answer> {
         let Head { key, deadline_ms, number } = head;
         let request =
@@ -97,6 +132,14 @@ impl Operation for ReadRequest {
         ("read_collection", self.consistency)
     }
 
+    fn show_arguments(&self) -> String {
+        timeline::fields(self.query.as_ref())
+    }
+
+    fn show_answer(answer: &Self::Answer) -> String {
+        timeline::fields(answer.answer.as_ref())
+    }
+
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Reply> {
         let request = client.request(Self { key: head.key, deadline_ms: head.deadline_ms, ..self });
         let mut service = CollectionsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -115,6 +158,14 @@ impl Operation for EditRequest {
 
     fn describe(&self) -> (&'static str, i32) {
         ("edit_collection", 0)
+    }
+
+    fn show_arguments(&self) -> String {
+        timeline::fields(self.edit.as_ref()) + &timeline::ttl(self.ttl_ms)
+    }
+
+    fn show_answer(answer: &Self::Answer) -> String {
+        timeline::fields(answer.answer.as_ref())
     }
 
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Reply> {

@@ -2,6 +2,7 @@
 
 use crate::atomic::operation::{Head, Operation, Sent};
 use crate::config::{LONGEST_LEASE, MAX_MESSAGE_BYTES};
+use crate::timeline;
 use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms};
 use shoal_proto::types::{Key, Value};
 use shoal_proto::wire::leases::v1::{
@@ -169,6 +170,20 @@ impl Operation for Call {
         match answer.as_ref().map(AcquireResponse::state) {
             Some(State::Hit | State::Granted) => "ok",
             Some(State::Taken | State::Busy) | None => "refused",
+        }
+    }
+
+    fn show_arguments(&self) -> String {
+        match self {
+            Self::Fill(fill) => timeline::value(Some(&fill.value)) + &timeline::ttl(fill.ttl_ms),
+            _ => String::new(),
+        }
+    }
+
+    fn show_answer(answer: &Self::Answer) -> String {
+        match answer {
+            Some(AcquireResponse { value: Some(value), .. }) => timeline::value(Some(value)),
+            _ => Self::outcome(answer).to_owned(),
         }
     }
 

@@ -4,6 +4,7 @@ use crate::source::{tokens, without_tests};
 
 /// Where a build for the simulator may differ from a real one.
 const SIMULATED: &[&str] = &[
+    "client/src/timeline.rs",
     "membership/src/env/mod.rs",
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",

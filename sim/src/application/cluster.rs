@@ -1,6 +1,6 @@
 //! What a test can do with its cluster.
 
-use super::driver::Driver;
+use super::{SimHost, controls::Controls};
 use crate::fault::{FaultKind, Step, Weather};
 use shoal_client::{Client, ClientConfig, Key, Routing};
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
@@ -9,7 +9,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 ///
 /// Clients run on a machine of their own, which reaches both sides of a partition.
 #[derive(Clone)]
-pub struct SimCluster(pub(crate) Arc<Driver>);
+pub struct SimCluster(pub(crate) Arc<Controls>);
 
 impl SimCluster {
     /// The seed of this run, for the test's own random numbers.
@@ -39,6 +39,21 @@ impl SimCluster {
     #[must_use]
     pub fn owners(&self, key: &Key) -> Vec<usize> {
         self.0.owners(key)
+    }
+
+    /// The machine of this name, on which you can run a part of your application, and crash it, pause it or cut it off.
+    #[must_use]
+    pub fn host(&self, name: &str) -> SimHost {
+        SimHost { cluster: self.clone(), name: name.to_owned() }
+    }
+
+    /// Marks a step that shrinking may leave out, and returns whether to take it: `if cluster.step("read").await { ... }`.
+    ///
+    /// It returns `true` at once, except in a shrunk run. There it waits until the time that the step had in the whole run. The test's
+    /// assertions must hold whichever steps are left out. Steps are counted by `name`, so give each task its own.
+    #[must_use]
+    pub async fn step(&self, name: &str) -> bool {
+        self.0.step(name).await
     }
 
     /// Lets simulated time pass.
@@ -100,7 +115,7 @@ impl SimCluster {
         self.0.begin(FaultKind::ClockSet, &[node], set, undo).await;
     }
 
-    /// Ends all those faults and the drawn ones, and waits until every node is ready.
+    /// Ends all those faults, the drawn ones, and the pauses and cuts of hosts. Then waits until every node is ready.
     ///
     /// # Panics
     /// When they are not within a minute.
@@ -112,6 +127,9 @@ impl SimCluster {
 
     /// Takes any step of which Shoal's own scripts and faults are made, such as a one-way cut or a change of members. Nothing undoes it.
     pub async fn apply(&self, step: Step) {
+        if !matches!(step, Step::Wait(_)) {
+            self.0.note(&format!("{step:?}"));
+        }
         self.0.take(step).await;
     }
 }

@@ -1,22 +1,28 @@
 //! Runs a user's own code against a simulated cluster.
 //!
 //! [`Simulation`] says what to run, `processes` gives each seed a process, and `seed` makes one run there. The code gets a
-//! [`SimCluster`], whose `driver` also takes the steps of Shoal's own scripts and drawn faults. `log` collects the timeline.
+//! [`SimCluster`], whose `controls` also serve Shoal's own scripts and drawn faults. `log` collects the timeline.
 
 mod cluster;
 #[cfg(madsim)]
-pub(crate) mod driver;
+pub(crate) mod controls;
 #[cfg(not(madsim))]
-#[path = "no_driver.rs"]
-mod driver;
+#[path = "no_controls.rs"]
+mod controls;
+mod host;
+#[cfg(madsim)]
+pub(crate) mod hosts;
 #[cfg(madsim)]
 mod log;
 #[cfg(madsim)]
 mod processes;
 #[cfg(madsim)]
 pub(crate) mod seed;
+#[cfg(madsim)]
+mod settings;
 
 pub use cluster::SimCluster;
+pub use host::SimHost;
 
 use crate::fault::FaultKind;
 use std::{collections::BTreeSet, error::Error, ops::RangeInclusive, time::Duration};
@@ -55,18 +61,36 @@ pub struct Simulation {
     faults: BTreeSet<FaultKind>,
     is_judged: bool,
     time_limit: Duration,
+    settings: Vec<(String, String)>,
 }
 
 impl Simulation {
     /// A cluster of so many nodes, numbered from 0, with the default settings. It runs the seeds 1 to 10, without faults.
     pub fn with_nodes(nodes: usize) -> Self {
         let (faults, time_limit) = (BTreeSet::new(), Duration::from_secs(600));
-        Self { nodes, replicas: nodes.min(3), seeds: 1..=10, faults, is_judged: false, time_limit }
+        Self {
+            nodes,
+            replicas: nodes.min(3),
+            seeds: 1..=10,
+            faults,
+            is_judged: false,
+            time_limit,
+            settings: Vec::new(),
+        }
     }
 
     /// With so many owners of each key.
     pub fn replicas(self, replicas: usize) -> Self {
         Self { replicas, ..self }
+    }
+
+    /// Starts every node with this setting, under its name in `shoal.toml`: `.setting("write_consistency", "QUORUM")`.
+    ///
+    /// It takes the settings that `CONFIG SET` can change, and `eviction_policy`, `accept_loss`, `dead_node_grace`, `gossip_interval`,
+    /// `read_patience`, `rebuild_patience`, `sampled_reads` and `settle_step`. Any other name, or a wrong value, fails the run.
+    pub fn setting(mut self, name: &str, value: impl ToString) -> Self {
+        self.settings.push((name.to_owned(), value.to_string()));
+        self
     }
 
     /// With these seeds, unless the variable `SHOAL_SEEDS` names others, such as `17` or `1..500`.
@@ -97,8 +121,9 @@ impl Simulation {
     /// change a variable outside it.
     ///
     /// # Panics
-    /// At the first seed in which `test` panics or returns an error, or a judge objects. The message has the command that repeats
-    /// the seed, and the file of its timeline.
+    /// At the first seed in which `test` panics or returns an error, or a judge objects. That seed is shrunk first: it runs up to
+    /// 100 times, or as often as `SHOAL_SHRINK` says, without some of its drawn faults and [steps](SimCluster::step). The message has
+    /// the command that repeats the smallest run that failed, and the file of its timeline.
     #[track_caller]
     pub fn run(self, test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static) {
         let Self { nodes, replicas, .. } = self;

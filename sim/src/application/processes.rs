@@ -7,12 +7,12 @@ use crate::{
     ending, flash,
     options::{Options, Profile},
     report::Report,
+    steps::exchange::{self, STEPS},
 };
 use std::{
     cell::Cell,
     env,
     error::Error,
-    fs,
     ops::RangeInclusive,
     path::PathBuf,
     process::{self, Child, Command, Output, Stdio},
@@ -21,6 +21,10 @@ use std::{
 
 /// The seeds to run in the place of those that the test names.
 const SEEDS: &str = "SHOAL_SEEDS";
+/// How many runs shrinking may make.
+const SHRINK: &str = "SHOAL_SHRINK";
+/// Which simulation of a test [`STEPS`] is meant for, unless it is the first.
+const SIMULATION: &str = "SHOAL_SIMULATION";
 /// Tells the process of a seed which simulation of its test to run, and with which seed.
 const TASK: &str = "SHOAL_SIM_TASK";
 /// That of a main thread. Nodes and tests have large futures.
@@ -55,6 +59,16 @@ pub(super) fn run(
     }
 }
 
+/// Whether a panic is unwinding the test.
+pub(super) fn is_unwinding() -> bool {
+    thread::panicking()
+}
+
+fn number_in(variable: &str) -> Option<u32> {
+    let text = env::var(variable).ok().filter(|text| !text.is_empty())?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} is '{text}': expected a number")))
+}
+
 fn chosen_seeds() -> Option<RangeInclusive<u64>> {
     let text = env::var(SEEDS).ok().filter(|text| !text.trim().is_empty())?;
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));
@@ -71,24 +85,22 @@ impl Test {
         let (jobs, is_alone) =
             (thread::available_parallelism().map_or(1, usize::from), seeds.start() == seeds.end());
         let (mut count, mut cpu_ms) = (0, 0);
+        let steps = env::var(STEPS)
+            .ok()
+            .filter(|it| !it.is_empty() && number_in(SIMULATION).unwrap_or(0) == self.number);
+        let steps = steps.as_deref();
         while !seeds.is_empty() {
-            let children = Vec::from_iter(seeds.by_ref().take(jobs).map(|seed| (seed, self.spawn(seed))));
-            let outputs =
-                Vec::from_iter(children.into_iter().map(|(seed, child)| (seed, child.wait_with_output())));
+            let children = Vec::from_iter(
+                seeds.by_ref().take(jobs).map(|seed| (seed, spawn(&mut self.command(seed, steps)))),
+            );
+            let outputs = Vec::from_iter(children.into_iter().map(|(seed, child)| (seed, wait(child))));
             for (seed, output) in outputs {
-                let (report, printed) = read(&output.expect("a child can be waited for"));
-                let Some(report) = report else {
-                    panic!(
-                        "seed {seed} has ended without a report. Is `run` called on the test's own thread?\n{printed}"
-                    );
-                };
-                if is_alone || !report.violations.is_empty() {
-                    let (replay, page, trace) = (self.replay(seed), self.page(seed), &report.trace_hash);
-                    let facts = format!(
-                        "{printed}\nreplay:   {replay}\ntimeline: {}\ntrace:    {trace}",
-                        page.display()
-                    );
-                    assert!(report.violations.is_empty(), "seed {seed} failed\n{facts}");
+                let (report, facts) = self.facts(seed, steps, &output);
+                if !report.violations.is_empty() {
+                    let shrunk = if steps.is_none() { self.shrink(seed, &output) } else { None };
+                    panic!("seed {seed} failed\n{}", shrunk.unwrap_or(facts));
+                }
+                if is_alone {
                     println!("seed {seed} passed\n{facts}");
                 }
                 (count, cpu_ms) = (count + 1, cpu_ms + report.cpu_ms);
@@ -97,15 +109,54 @@ impl Test {
         println!("{count} seeds passed, each in {} ms of processor time", cpu_ms / count);
     }
 
-    fn spawn(&self, seed: u64) -> Child {
+    /// The report of a run, and what to tell of it.
+    #[track_caller]
+    fn facts(&self, seed: u64, steps: Option<&str>, output: &Output) -> (Report, String) {
+        let (report, printed) = read(output);
+        let Some(report) = report else {
+            assert!(output.status.success(), "seed {seed} has ended with {}\n{printed}", output.status);
+            panic!(
+                "seed {seed} has ended without a report. Is `run` called on the test's own thread?\n{printed}"
+            );
+        };
+        let (replay, page, trace) =
+            (self.replay(seed, steps), self.page(seed, steps.is_some()), &report.trace_hash);
+        let facts = format!("{printed}\nreplay:   {replay}\ntimeline: {}\ntrace:    {trace}", page.display());
+        (report, facts)
+    }
+
+    /// Shrinks the run that has failed with `output`. Returns what to tell of the result, if it is smaller.
+    fn shrink(&self, seed: u64, output: &Output) -> Option<String> {
+        let (runs, file) =
+            (number_in(SHRINK).unwrap_or(exchange::RUNS), self.page(seed, true).with_extension("steps"));
+        // A backtrace takes longer than a small run.
+        let try_with = |steps: &str| wait(spawn(self.command(seed, Some(steps)).env("RUST_BACKTRACE", "0")));
+        let text = |output: &Output| String::from_utf8_lossy(&output.stdout).into_owned();
+        let shrunk = exchange::shrink(&text(output), runs, &file, |steps| text(&try_with(steps)));
+        let shrunk =
+            shrunk.inspect_err(|error| eprintln!("cannot write {}: {error}", file.display())).ok()??;
+        let steps = shrunk.steps.as_deref()?;
+        // Later tries have overwritten its page.
+        let (_, facts) = self.facts(seed, Some(steps), &wait(spawn(&mut self.command(seed, Some(steps)))));
+        // `should_panic` may expect the very words of the whole run.
+        let whole =
+            read(output).0?.violations.into_iter().map(|it| format!("\n{}: {}", it.invariant, it.what));
+        Some(format!(
+            "{facts}\nshrunk:   {shrunk}\n\nbefore shrinking: {}{}",
+            self.page(seed, false).display(),
+            String::from_iter(whole)
+        ))
+    }
+
+    fn command(&self, seed: u64, steps: Option<&str>) -> Command {
         let mut command = Command::new(program());
         match &self.name {
             Some(name) => command.args(["--exact", name, "--include-ignored", "--nocapture", "--quiet"]),
             None => command.args(env::args_os().skip(1)),
         };
+        exchange::select(&mut command, steps);
         command.env(TASK, format!("{} {seed}", self.number));
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        child.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"))
+        command
     }
 
     /// Ends the process.
@@ -118,15 +169,14 @@ impl Test {
         let run = || {
             // Larger numbers stand for features.
             let options = simulation.options(Options::draw(seed % flash::FIRST_SEED, Profile::Ci));
-            let (outcome, notes) = simulation.run_seed(options, code);
+            let (ended, steps) = (simulation.run_seed(options, code), env::var(STEPS).ok());
             let is_replayed = chosen_seeds().is_some_and(|seeds| seeds.start() == seeds.end());
             let is_alone = is_replayed || simulation.seeds.start() == simulation.seeds.end();
-            let page = Some(self.page(seed)).filter(|_| is_alone || !outcome.report.violations.is_empty());
-            // If that fails, so does the page, and says why.
-            page.iter().filter_map(|page| page.parent()).for_each(|folder| drop(fs::create_dir_all(folder)));
+            let page = Some(self.page(seed, steps.is_some()))
+                .filter(|_| is_alone || !ended.outcome.report.violations.is_empty());
             // The report needs a line of its own.
             println!();
-            ending::tell_with_notes(&outcome, &notes, page.as_deref(), &self.replay(seed));
+            ending::tell_all(&ended, page.as_deref(), &self.replay(seed, steps.as_deref()));
             process::exit(0)
         };
         // A new thread has made no hash map yet, so the simulator can seed them all.
@@ -139,23 +189,35 @@ impl Test {
     }
 
     /// The command that repeats a seed.
-    fn replay(&self, seed: u64) -> String {
+    fn replay(&self, seed: u64, steps: Option<&str>) -> String {
+        let mut variables = format!("{SEEDS}={seed}");
+        variables.extend(steps.map(|steps| format!(" {STEPS}={}", exchange::quoted(steps))));
+        variables.extend(steps.filter(|_| self.number > 0).map(|_| format!(" {SIMULATION}={}", self.number)));
         let package = env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
         match &self.name {
             Some(name) => {
-                format!("{SEEDS}={seed} cargo test{package} -- --exact {name} --include-ignored --nocapture")
+                format!("{variables} cargo test{package} -- --exact {name} --include-ignored --nocapture")
             }
-            None => format!("{SEEDS}={seed} {}", Vec::from_iter(env::args()).join(" ")),
+            None => format!("{variables} {}", Vec::from_iter(env::args()).join(" ")),
         }
     }
 
     /// Beside cargo's folder `deps`.
-    fn page(&self, seed: u64) -> PathBuf {
+    fn page(&self, seed: u64, is_shrunk: bool) -> PathBuf {
         let name = self.name.as_deref().unwrap_or("main").replace("::", "-");
         let program = program();
         let folder = program.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).unwrap_or(&program);
-        folder.join("timelines").join(format!("{name}-{seed}.html"))
+        folder.join("timelines").join(format!("{name}-{seed}{}.html", if is_shrunk { "-shrunk" } else { "" }))
     }
+}
+
+fn spawn(command: &mut Command) -> Child {
+    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    child.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"))
+}
+
+fn wait(child: Child) -> Output {
+    child.wait_with_output().expect("a child can be waited for")
 }
 
 fn program() -> PathBuf {

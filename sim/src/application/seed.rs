@@ -1,33 +1,29 @@
 //! Makes the run of one seed, in a process that does nothing else.
 
-use super::{SimCluster, Simulation, driver::PERFECT, log};
+use super::{SimCluster, Simulation, controls::PERFECT, hosts::Hosts, log, settings};
 use crate::{
+    cluster::Cluster,
+    driver::{self, Ended, Verdict},
     fault::FaultKind,
     invariants::Violation,
+    journal::Journal,
     options::{Mix, Options},
-    run::{Outcome, Phases, runtime},
+    run::Phases,
     scenario::Scenario,
     scripts::calm,
     skew::Skew,
-    timeline::Note,
     workload,
 };
 use futures::future::join_all;
-use parking_lot::Mutex;
 use shoal_node::limits;
 use std::{
     error::Error,
-    panic::{self, AssertUnwindSafe},
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 /// The machine of the test. No client of Shoal's own has its number.
 const MACHINE: u16 = 65_000;
-/// What a violation is called that the test itself has found.
-const TEST: &str = "test";
-/// The notes that a failure shows beside its message.
-const LAST_NOTES: usize = 16;
 
 impl Simulation {
     /// The run with the seed of `drawn`. Timeouts and intervals are the defaults of `shoal serve`.
@@ -71,66 +67,67 @@ impl Simulation {
         &self,
         options: Options,
         test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static,
-    ) -> (Outcome, Vec<Note>) {
-        let mut runtime = runtime(options.seed);
-        runtime.set_time_limit(self.time_limit);
-        let (journal, last_panic) = (Arc::new(OnceLock::new()), keep_panics());
-        let _log = log::start(journal.clone());
-        let mut phases = runtime.block_on(async { Phases::boot(Scenario::drawn(options), None) });
-        let journal = journal.get_or_init(|| phases.journal.clone());
-        let ended = panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(self.play(&mut phases, test))));
-        let failure = ended.unwrap_or_else(|_| Some(Violation::new(TEST, last_panic.lock().clone())));
-        // The process ends now; tearing down tasks outside of the simulation would only risk a panic.
-        std::mem::forget(runtime);
-        let notes = journal.notes();
-        let failure = failure.map(|failure| {
-            let last = notes[notes.len().saturating_sub(LAST_NOTES)..].iter().map(ToString::to_string);
-            Violation { at: Some(journal.now().0), timeline: last.collect(), ..failure }
-        });
-        (phases.report_of_test(failure), notes)
+    ) -> Ended {
+        // The log outlives a panic of the test.
+        let mut log = None;
+        driver::run_within(
+            self.time_limit,
+            options.clone(),
+            || (),
+            async |journal| {
+                let hosts = Arc::<Hosts>::default();
+                log = Some(log::start(journal.clone(), hosts.clone()));
+                let verdict = self.play(journal, hosts, options, test).await;
+                verdict.unwrap_or_else(|failure| Verdict { violations: vec![failure], ..Verdict::default() })
+            },
+        )
     }
 
-    /// Returns why the test has failed.
     async fn play(
         &self,
-        phases: &mut Phases,
+        journal: Arc<Journal>,
+        hosts: Arc<Hosts>,
+        options: Options,
         test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static,
-    ) -> Option<Violation> {
-        if !phases.await_boot().await || phases.driver().await_health().await.is_err() {
-            return Some(Violation::new("boot", "the cluster has not formed"));
+    ) -> Result<Verdict, Violation> {
+        let mut phases = Phases::boot(journal.clone(), Scenario::drawn(options), None);
+        self.configure(&phases.cluster)?;
+        self.settings.iter().for_each(|(name, value)| journal.note(&format!("setting: {name} = {value}")));
+        if !phases.await_boot().await || phases.await_health().await.is_err() {
+            let why = phases.cluster.take_exit(0).map(|error| format!(": {error}")).unwrap_or_default();
+            return Err(Violation::new("boot", format!("the cluster has not formed{why}")));
         }
-        let cluster = phases.start_faults();
-        let (driver, clients) = (cluster.0.clone(), workload::start(&cluster.0.world));
-        let failure = |error: Box<dyn Error>| {
-            error
-                .downcast::<Violation>()
-                .map_or_else(|error| Violation::new(TEST, error.to_string()), |it| *it)
+        let cluster = phases.start_faults(hosts.clone());
+        let (controls, clients) = (cluster.0.clone(), workload::start(&cluster.0.world));
+        let test = async move || {
+            hosts.enter_test();
+            test(cluster).await.map_err(|error| match error.downcast::<Violation>() {
+                Ok(violation) => journal.dated(*violation),
+                Err(error) => journal.failure(Violation::TEST, error.to_string()),
+            })
         };
-        // The test's future need not be `Send`.
-        let local = move || madsim::task::spawn_local(async move { test(cluster).await.err().map(failure) });
-        let ended = workload::machine(MACHINE).spawn(async move { local().await }).await;
-        let failure = ended.and_then(|ended| ended).expect("nothing ends the test's machine");
-        if failure.is_none() && self.is_judged {
-            driver.world.budget.store(0, Ordering::Relaxed);
-            join_all(clients).await;
-            // The next phase tells if the nodes do not recover.
-            drop(driver.recover().await);
-            phases.judge().await;
+        driver::on_client(MACHINE, test).await?;
+        if !self.is_judged {
+            return Ok(Verdict { checked: 1, ..Verdict::default() });
         }
-        failure
+        controls.world.budget.store(0, Ordering::Relaxed);
+        join_all(clients).await;
+        // The next phase tells if the nodes do not recover.
+        drop(controls.recover().await);
+        phases.judge().await;
+        Ok(phases.verdict_beside_test())
     }
-}
 
-/// Keeps the message and the place of the last panic, which the report tells.
-fn keep_panics() -> Arc<Mutex<String>> {
-    let (last, default) = (Arc::new(Mutex::new(String::new())), panic::take_hook());
-    let kept = last.clone();
-    panic::set_hook(Box::new(move |panic| {
-        let place = panic.location().map(|place| format!(", at {place}")).unwrap_or_default();
-        *kept.lock() = format!("{}{place}", panic.payload_as_str().unwrap_or("a panic"));
-        if std::env::var_os("RUST_BACKTRACE").is_some_and(|wish| wish != "0") {
-            default(panic);
+    /// Gives the nodes their settings. They start at the next await.
+    fn configure(&self, cluster: &Cluster) -> Result<(), Violation> {
+        for node in 0..cluster.size() {
+            let mut installation = cluster.installation(node);
+            for (name, value) in &self.settings {
+                settings::apply(&mut installation, name, value)
+                    .map_err(|why| Violation::new("settings", format!("{name} = {value}: {why}")))?;
+            }
+            cluster.install(node, installation);
         }
-    }));
-    last
+        Ok(())
+    }
 }

@@ -145,7 +145,7 @@ impl Exchange {
         !matches!(self.reply, Reply::Failed { .. })
     }
 
-    /// The call as a plain read or write, for the timeline and for judges of times and failures. Its tag and value mean nothing.
+    /// The call as a plain read or write, for judges of times and failures. Its tag and value mean nothing.
     #[must_use]
     pub fn outline(&self) -> Operation {
         let Self { id: WriteId { client, sequence, key }, via, level, start, end, .. } = *self;

@@ -5,10 +5,11 @@ use crate::{
     full::{
         clients::answer,
         plan::pick,
-        promises::{Call, Expected},
+        promises::{Broken, Call, Expected},
     },
     invariants::Violation,
-    workload::resp::{Connections, Endpoint, Failure, Timeout},
+    timeline::Entry,
+    workload::resp::{Connections, Endpoint, Failure, Timeout, entry},
 };
 use futures::future::join_all;
 use rand::{RngExt as _, rngs::StdRng};
@@ -20,13 +21,10 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_millis(100);
 /// How often an audit asks, a second apart, until it must have an answer.
 const ATTEMPTS: usize = 10;
-/// A violation shows so many calls.
-const TIMELINE: usize = 12;
 
 struct Key {
     name: String,
     holds: Holds,
-    timeline: Vec<String>,
 }
 
 enum Holds {
@@ -35,9 +33,15 @@ enum Holds {
     Count(i64),
 }
 
+/// For each node, the calls to it with the indices of their keys.
+type Pipelines = BTreeMap<usize, Vec<(usize, Call)>>;
+
 /// Clients with keys of their own.
 pub(super) struct Clients<'a> {
     world: &'a World,
+    name: &'static str,
+    /// The name under which they take the steps of this episode.
+    actor: String,
     redis: Connections,
     rng: StdRng,
     keys: Vec<Key>,
@@ -46,10 +50,16 @@ pub(super) struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    pub(super) fn new(world: &'a World, name: &str, keys: usize) -> Self {
+    pub(super) fn new(world: &'a World, name: &'static str, keys: usize) -> Self {
         let mut rng = world.plan.options.stream(name);
         let keys = (0..keys).map(|index| Key::new(index, &mut rng)).collect();
-        Self { world, redis: Connections::default(), rng, keys, values: 0 }
+        Self { world, name, actor: name.to_owned(), redis: Connections::default(), rng, keys, values: 0 }
+    }
+
+    /// Has the calls of this episode be the same, whatever came before it.
+    pub(super) fn begin_episode(&mut self, number: usize) {
+        self.actor = format!("{}-{number}", self.name);
+        self.rng = self.world.plan.options.stream(&self.actor);
     }
 
     /// Writes every key.
@@ -73,6 +83,9 @@ impl<'a> Clients<'a> {
     /// Writes other values to the keys through a node of another cluster. Nobody may ever read them.
     pub(super) async fn write_astray(&self, node: usize) {
         let lines = Vec::from_iter(self.keys.iter().map(|key| format!("SET {} 0", key.name)));
+        self.world
+            .journal
+            .note(&format!("a client of the other cluster sets all keys to 0 through machine {node}"));
         self.send(node, &lines).await;
     }
 
@@ -81,14 +94,16 @@ impl<'a> Clients<'a> {
         for node in self.world.running() {
             let mut keys = Vec::from_iter(0..self.keys.len());
             for _ in 0..ATTEMPTS {
-                keys = self.call(keys.iter().map(|key| (*key, Call::Read)).collect(), &[node], false).await;
+                keys = self
+                    .send_all([(node, keys.iter().map(|key| (*key, Call::Read)).collect())].into(), false)
+                    .await;
                 if keys.is_empty() {
                     break;
                 }
                 sleep(Duration::from_secs(1)).await;
             }
             if let Some(key) = keys.first() {
-                self.world.object(self.keys[*key].violation("progress", "calls fail with all nodes back"));
+                self.object(*key, "progress", None, "calls fail with all nodes back");
             }
         }
     }
@@ -116,47 +131,63 @@ impl<'a> Clients<'a> {
         keys.filter_map(draw).collect()
     }
 
-    /// Makes the calls at once, in a pipeline for each node. Returns the keys of those that have failed.
-    async fn call(&mut self, calls: Vec<(usize, Call)>, nodes: &[usize], is_promised: bool) -> Vec<usize> {
-        let mut pipelines: BTreeMap<usize, Vec<(usize, Call)>> = BTreeMap::new();
-        for call in calls.into_iter().filter(|_| !nodes.is_empty()) {
-            pipelines.entry(pick(&mut self.rng, nodes)).or_default().push(call);
+    /// Makes the calls at once, in a pipeline for each node. Each is a step.
+    async fn call(&mut self, calls: Vec<(usize, Call)>, nodes: &[usize], is_promised: bool) {
+        let mut pipelines = Pipelines::new();
+        for (key, call) in calls.into_iter().filter(|_| !nodes.is_empty()) {
+            let (name, drawn) = (&self.keys[key].name, pick(&mut self.rng, nodes));
+            let via = self.world.journal.steps.call_among(&self.actor, name, drawn, nodes).await;
+            // While a shrunk run has waited for this call, a node of another cluster may have taken the machine.
+            if let Some(via) = via.filter(|via| !self.world.is_stranger(*via)) {
+                pipelines.entry(via).or_default().push((key, call));
+            }
         }
+        self.send_all(pipelines, is_promised).await;
+    }
+
+    /// Sends the pipelines, and judges their replies. Returns the keys of the calls that have failed.
+    async fn send_all(&mut self, pipelines: Pipelines, is_promised: bool) -> Vec<usize> {
         let sent = pipelines.iter().map(|(via, calls)| self.pipeline(*via, calls, is_promised));
         let (outputs, mut failed) = (join_all(sent).await, Vec::new());
-        for ((key, call), (line, output)) in pipelines.into_values().flatten().zip(outputs.concat()) {
+        for ((key, call), output) in pipelines.into_values().flatten().zip(outputs.concat()) {
             failed.extend(output.is_err().then_some(key));
-            let key = &mut self.keys[key];
-            key.timeline.push(line);
-            match key.judge(call, &output) {
-                Err(violation) if !self.world.is_forfeited(&key.name) => self.world.object(violation),
-                _ => {}
+            if let Some((promise, value)) = self.keys[key].judge(call, &output)
+                && !self.world.is_forfeited(&self.keys[key].name)
+            {
+                self.object(key, promise, Some(value), &format!("value {value}"));
             }
         }
         sleep(PAUSE).await;
         failed
     }
 
-    /// Returns each reply with its line for the timeline.
+    fn object(&self, key: usize, promise: &str, value: Option<u64>, what: &str) {
+        let name = &self.keys[key].name;
+        self.world.object(self.world.journal.blame(
+            Violation::new(promise, format!("{name}: {what}")),
+            name,
+            value,
+        ));
+    }
+
     async fn pipeline(
         &self,
         via: usize,
         calls: &[(usize, Call)],
         is_promised: bool,
-    ) -> Vec<(String, Result<Output, Failure>)> {
+    ) -> Vec<Result<Output, Failure>> {
         let world = self.world;
         let lines = Vec::from_iter(calls.iter().map(|(key, call)| self.keys[*key].line(*call)));
         let has_quorum = || is_promised || world.quorum_problem(via).is_none();
         let (began, had_quorum) = (world.journal.now(), has_quorum());
         let outputs = self.send(via, &lines).await;
-        let told = lines.iter().zip(outputs).map(|(line, output)| {
-            let what = format!("machine {via}: {line} -> {output:?}");
-            world.journal.trace(&what);
-            let failed = || Failed { began, had_quorum: [had_quorum, has_quorum()], what: &what };
+        for (((key, call), line), output) in calls.iter().zip(&lines).zip(&outputs) {
+            let entry = entry(via, line, began..world.journal.now(), output);
+            let failed = || Failed { began, had_quorum: [had_quorum, has_quorum()], what: &entry.text };
             world.note_call(output.is_err().then(failed));
-            (format!("{began} {what}"), output)
-        });
-        told.collect()
+            world.journal.record(Entry { values: self.keys[*key].touched(*call, output), ..entry });
+        }
+        outputs
     }
 
     async fn send(&self, via: usize, lines: &[String]) -> Vec<Result<Output, Failure>> {
@@ -168,7 +199,7 @@ impl<'a> Clients<'a> {
 impl Key {
     fn new(index: usize, rng: &mut StdRng) -> Self {
         let holds = if index % 4 == 3 { Holds::Count(0) } else { Holds::Value(Expected::new(true)) };
-        Self { name: format!("key:{:08x}", rng.random::<u32>()), holds, timeline: Vec::new() }
+        Self { name: format!("key:{:08x}", rng.random::<u32>()), holds }
     }
 
     fn line(&self, call: Call) -> String {
@@ -181,19 +212,22 @@ impl Key {
         }
     }
 
-    fn judge(&mut self, call: Call, output: &Result<Output, Failure>) -> Result<(), Violation> {
-        let broken = match (&mut self.holds, output) {
+    /// The values that a call writes, removes or shows.
+    fn touched(&self, call: Call, output: &Result<Output, Failure>) -> Vec<u64> {
+        match (&self.holds, output) {
+            (Holds::Value(expected), _) => expected.touched(call, &answer(output)),
+            (Holds::Count(_), Ok(Output::Integer(number))) => vec![*number as u64],
+            (Holds::Count(_), _) => Vec::new(),
+        }
+    }
+
+    fn judge(&mut self, call: Call, output: &Result<Output, Failure>) -> Option<Broken> {
+        match (&mut self.holds, output) {
             (Holds::Value(expected), _) => expected.judge(call, &answer(output)).err(),
             (Holds::Count(last), Ok(Output::Integer(number))) => {
                 (*number <= std::mem::replace(last, *number)).then_some(("counters", *number as u64))
             }
             (Holds::Count(_), _) => None,
-        };
-        broken.map_or(Ok(()), |(promise, value)| Err(self.violation(promise, &format!("value {value}"))))
-    }
-
-    fn violation(&self, promise: &str, what: &str) -> Violation {
-        let timeline = self.timeline[self.timeline.len().saturating_sub(TIMELINE)..].to_vec();
-        Violation { timeline, ..Violation::new(promise, format!("{}: {what}", self.name)) }
+        }
     }
 }

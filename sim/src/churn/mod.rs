@@ -16,4 +16,4 @@ mod progress;
 mod world;
 
 #[cfg(madsim)]
-pub use world::run;
+pub(crate) use world::drive;

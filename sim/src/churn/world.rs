@@ -7,16 +7,16 @@ mod operator;
 use super::{
     clients::Clients,
     honesty::{Failed, Honesty},
-    plan::Plan,
+    plan::{Episode, Plan},
 };
 use crate::{
     cluster::{Cluster, gossip_address, set_weather},
+    driver::{self, Ended, Role, Verdict},
     fault::Step,
     invariants::{Violation, availability::Share},
     journal::Journal,
     options::Options,
-    run::{Outcome, simulate},
-    workload,
+    watch::Watch,
 };
 use episodes::Stage;
 use machines::Tenant;
@@ -28,11 +28,7 @@ use shoal_membership::{
 use shoal_proto::types::{NodeId, Phase, RingRecord, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    iter,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 use tokio::time::sleep;
@@ -48,8 +44,8 @@ const LOSES_FRAGMENTS: &str = "gossip fragments lost";
 
 pub(super) struct World {
     pub(super) plan: Plan,
-    pub(super) cluster: Cluster,
-    pub(super) journal: Journal,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) journal: Arc<Journal>,
     /// The nodes that run or will return, by machine.
     tenants: Mutex<BTreeMap<usize, Tenant>>,
     losses: Mutex<Losses>,
@@ -69,20 +65,20 @@ struct Losses {
 }
 
 /// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
-#[must_use]
-pub fn run(drawn: Options, prepare: impl FnOnce()) -> Outcome {
-    simulate(drawn.seed, prepare, async {
-        let world = World::new(Plan::draw(drawn));
-        workload::machine(0).spawn(world.play()).await.expect("nobody kills the clients")
+pub(crate) fn drive(drawn: Options, prepare: impl FnOnce()) -> Ended {
+    let plan = Plan::draw(drawn);
+    driver::run(plan.options.clone(), prepare, async |journal| {
+        let world = World::new(plan, journal);
+        Watch::health(vec![world.cluster.clone()], world.journal.clone());
+        driver::on_client(0, async move || world.play().await).await
     })
 }
 
 impl World {
     /// All machines are off.
-    fn new(plan: Plan) -> Self {
-        let journal = Journal::new();
+    fn new(plan: Plan, journal: Arc<Journal>) -> Self {
         set_weather(plan.options.weather);
-        let cluster = Cluster::boot(&plan.options, journal.epoch());
+        let cluster = Arc::new(Cluster::boot(&plan.options, journal.epoch()));
         for machine in 0..cluster.size() {
             cluster.apply(Step::Kill(machine));
             if plan.loses_fragments {
@@ -93,19 +89,16 @@ impl World {
         Self { plan, cluster, journal, tenants, losses, honesty, answered, violation }
     }
 
-    async fn play(self) -> Outcome {
-        self.journal.trace(&self.plan);
+    async fn play(self) -> Verdict {
+        self.journal.note(&self.plan.to_string());
         tokio::select! {
             biased;
             () = self.watch() => {}
             () = Box::pin(self.episodes()) => {}
         }
-        let mut outcome =
-            Outcome::judged(self.plan.options, &self.journal, Vec::from_iter(self.violation.into_inner()));
-        let (report, answered) = (&mut outcome.report, self.answered.into_inner());
-        (report.operations, report.checked) = (answered.whole, PROMISES);
-        (report.usefulness.quorum, report.situations) = (answered, hooks::met());
-        outcome
+        let (violations, answered) =
+            (Vec::from_iter(self.violation.into_inner()), Some(self.answered.into_inner()));
+        Verdict { violations, checked: PROMISES, answered, ..Verdict::default() }
     }
 
     /// Looks after the nodes until a promise is broken.
@@ -119,35 +112,47 @@ impl World {
 
     async fn episodes(&self) {
         let (mut stage, mut steady) = (Stage::new(self, KEYS.0), Clients::new(self, "steady", KEYS.1));
-        for episode in iter::once(None).chain(self.plan.episodes.iter().copied().map(Some)) {
-            let is_over = AtomicBool::new(false);
-            let trouble = async {
-                match episode {
-                    Some(episode) => stage.play(episode).await,
-                    None => stage.found().await,
-                }
-                stage.settle().await;
-                is_over.store(true, Ordering::Relaxed);
-            };
-            let meanwhile = async {
-                while !self.plan.is_idle && !is_over.load(Ordering::Relaxed) {
-                    steady.work(40, &self.running()).await;
-                    sleep(THINK).await;
-                }
-            };
-            futures::join!(trouble, meanwhile);
-            if episode.is_some() || self.plan.late > 0 {
-                futures::join!(stage.clients.audit(), steady.audit());
+        self.episode(None, &mut stage, &mut steady).await;
+        let plan = (1..).zip(&self.plan.episodes).map(|episode| (Role::Fault, episode));
+        let play = async |(number, episode): (usize, &Episode)| {
+            stage.begin_episode(number);
+            steady.begin_episode(number);
+            self.episode(Some(*episode), &mut stage, &mut steady).await;
+            Ok(())
+        };
+        // The watch ends the run at a violation.
+        drop(Box::pin(driver::follow(&self.journal, plan, play)).await);
+    }
+
+    /// Plays an episode or the founding, and audits the keys after it.
+    async fn episode(&self, episode: Option<Episode>, stage: &mut Stage<'_>, steady: &mut Clients<'_>) {
+        let trouble = async {
+            match episode {
+                Some(episode) => stage.play(episode).await,
+                None => stage.found().await,
             }
-            stage.clients.replace_forfeited();
-            steady.replace_forfeited();
-            *self.losses.lock() = Losses::default();
+            stage.settle().await;
+        };
+        let turn = async || {
+            steady.work(40, &self.running()).await;
+            sleep(THINK).await;
+        };
+        if self.plan.is_idle {
+            trouble.await
+        } else {
+            driver::beside(Box::pin(trouble), turn).await
         }
+        if episode.is_some() || self.plan.late > 0 {
+            futures::join!(stage.clients.audit(), steady.audit());
+        }
+        stage.clients.replace_forfeited();
+        steady.replace_forfeited();
+        *self.losses.lock() = Losses::default();
     }
 
     pub(super) fn object(&self, violation: Violation) {
         self.journal.trace(&format!("step: broken: {}", violation.invariant));
-        self.violation.lock().get_or_insert(violation);
+        self.violation.lock().get_or_insert(self.journal.dated(violation));
     }
 
     /// A call has succeeded, or has `failed`.

@@ -8,7 +8,8 @@ use crate::{
     cluster::Cluster,
     invariants::{Violation, availability::Share},
     journal::Journal,
-    workload::resp::{Connections, Endpoint, Failure, Timeout},
+    timeline::Entry,
+    workload::resp::{Connections, Endpoint, Failure, Timeout, entry},
 };
 use futures::future::join_all;
 use rand::{RngExt as _, rngs::StdRng};
@@ -44,12 +45,19 @@ struct Key {
     kind: Kind,
     database: u8,
     expected: Expected,
-    /// The calls so far.
-    timeline: Vec<String>,
 }
 
 /// A call on the key of this index, whose element has so many bytes.
 type Request = (usize, Call, usize);
+
+/// Which calls of a batch are made. All are drawn in any case, so that later draws stay the same in a shrunk run.
+#[derive(Clone, Copy)]
+enum Steps {
+    /// Each call is a step of its own.
+    Each,
+    /// All are made, or none.
+    Together(bool),
+}
 
 /// Clients with keys of their own.
 pub(super) struct Clients {
@@ -91,27 +99,35 @@ impl Clients {
     /// Does `work` through some of `nodes`.
     pub(super) async fn work(&mut self, work: Work, nodes: &[usize]) {
         let via = pick(&mut self.rng, nodes);
+        // Work that only fills memory is one step.
+        let is_bulk = !matches!(work, Work::Populate | Work::Calls(_));
+        let is_made = is_bulk && self.journal.steps.fault("load").await;
+        if is_made {
+            self.journal.begin_fault("load", &format!("load {work:?}"));
+        }
         match work {
             Work::Populate => {
                 let requests = (0..self.lasting).map(|key| (key, self.write(key), 0)).collect();
-                self.call(requests, nodes).await;
+                self.call(requests, nodes, Steps::Each).await;
             }
             Work::Calls(percent) => {
                 let keys = 0..self.lasting;
                 let draw = |key| self.rng.random_ratio(percent, 100).then(|| (key, self.draw_call(key), 0));
                 let requests = keys.filter_map(draw).collect();
-                self.call(requests, nodes).await;
+                self.call(requests, nodes, Steps::Each).await;
             }
             Work::Backlog => {
                 let requests = (0..BACKLOG.0).map(|_| (0, self.write(0), BACKLOG.1)).collect();
-                self.call(requests, &[via]).await;
+                self.call(requests, &[via], Steps::Together(is_made)).await;
             }
-            Work::Store(percent) => self.fill(Kind::Session, percent, via).await,
-            Work::Cache(percent) => self.fill(Kind::Page, percent, via).await,
+            Work::Store(percent) => self.fill(Kind::Session, percent, via, is_made).await,
+            Work::Cache(percent) => self.fill(Kind::Page, percent, via, is_made).await,
             Work::Favour(node) => {
                 let ordinary = self.keys[..self.lasting].iter().filter(|key| key.database == 0);
                 let reads = ordinary.map(|key| key.line((Call::Read, 0), &mut self.rng)).collect();
-                self.send(node, "CL ONE", reads).await;
+                if is_made {
+                    self.send_unjudged(node, "CL ONE", reads).await;
+                }
             }
             Work::Purge(percent) | Work::Churn(percent) => {
                 let lines = (0..self.count(percent, LONG_KEY_BYTES)).map(|_| {
@@ -123,9 +139,14 @@ impl Clients {
                     }
                 });
                 let lines = lines.collect();
-                self.send(via, "CL QUORUM", lines).await;
+                if is_made {
+                    self.send_unjudged(via, "CL QUORUM", lines).await;
+                }
                 sleep(PAUSE).await;
             }
+        }
+        if is_made {
+            self.journal.end_faults("load");
         }
     }
 
@@ -152,23 +173,23 @@ impl Clients {
     async fn insist(&mut self, mut keys: Vec<usize>, call: fn(&mut Self, usize) -> Call, nodes: &[usize]) {
         for _ in 0..ATTEMPTS {
             let requests = keys.iter().map(|key| (*key, call(self, *key), 0)).collect();
-            keys = self.call(requests, nodes).await;
+            keys = self.call(requests, nodes, Steps::Together(true)).await;
             if keys.is_empty() {
                 return;
             }
             sleep(Duration::from_secs(1)).await;
         }
-        self.object("service", keys[0], "calls fail with all nodes back");
+        self.object("service", keys[0], None, "calls fail with all nodes back");
     }
 
-    async fn fill(&mut self, kind: Kind, percent: u64, via: usize) {
+    async fn fill(&mut self, kind: Kind, percent: u64, via: usize, is_made: bool) {
         let database = pick(&mut self.rng, &[0, 0, 0, SINGLE_SLOT]);
         let requests = (0..self.count(percent, FILLER_BYTES)).map(|_| {
             let key = self.add_key(kind, database);
             (key, self.write(key), FILLER_BYTES)
         });
         for some in requests.collect::<Vec<_>>().chunks(8) {
-            self.call(some.to_vec(), &[via]).await;
+            self.call(some.to_vec(), &[via], Steps::Together(is_made)).await;
         }
     }
 
@@ -183,7 +204,7 @@ impl Clients {
         let name = format!("{}:{kind:?}:{}", self.name, self.keys.len());
         let name = format!("{name}:{:04x}", xxh3_64(name.as_bytes()) as u16);
         let expected = Expected::new(self.plan.spares(kind == Kind::Page));
-        self.keys.push(Key { name, kind, database, expected, timeline: Vec::new() });
+        self.keys.push(Key { name, kind, database, expected });
         self.keys.len() - 1
     }
 
@@ -207,24 +228,28 @@ impl Clients {
     }
 
     /// Makes the calls at once, in a pipeline for each node and database. Returns the keys of those that have failed.
-    async fn call(&mut self, requests: Vec<Request>, nodes: &[usize]) -> Vec<usize> {
+    async fn call(&mut self, requests: Vec<Request>, nodes: &[usize], steps: Steps) -> Vec<usize> {
         let mut pipelines: BTreeMap<(usize, u8), Vec<_>> = BTreeMap::new();
         for (index, call, bytes) in requests {
             let key = &self.keys[index];
             let line = key.line((call, bytes), &mut self.rng);
-            pipelines
-                .entry((pick(&mut self.rng, nodes), key.database))
-                .or_default()
-                .push((index, call, line));
+            let via = pick(&mut self.rng, nodes);
+            let via = match steps {
+                Steps::Each => self.journal.steps.call_among(self.name, &key.name, via, nodes).await,
+                Steps::Together(is_made) => is_made.then_some(via),
+            };
+            if let Some(via) = via {
+                pipelines.entry((via, key.database)).or_default().push((index, call, line));
+            }
         }
         let sent = pipelines.iter().map(|((via, database), calls)| {
             let setup = if *database == SINGLE_SLOT { "SELECT 1" } else { "CL QUORUM" };
             self.send(*via, setup, calls.iter().map(|(.., line)| line.clone()).collect())
         });
         let (outputs, mut failed) = (join_all(sent).await, Vec::new());
-        for (((via, _), calls), outputs) in pipelines.into_iter().zip(outputs) {
-            for ((key, call, line), output) in calls.into_iter().zip(outputs) {
-                if !self.judge(key, call, &format!("node {via}: {line:.44}"), &output) {
+        for (calls, replies) in pipelines.into_values().zip(outputs) {
+            for ((key, call, _), (entry, output)) in calls.into_iter().zip(replies) {
+                if !self.judge(key, call, entry, &output) {
                     failed.push(key);
                 }
             }
@@ -234,31 +259,45 @@ impl Clients {
     }
 
     /// Returns whether the call has succeeded.
-    fn judge(&mut self, key: usize, call: Call, request: &str, output: &Result<Output, Failure>) -> bool {
+    fn judge(&mut self, key: usize, call: Call, entry: Entry, output: &Result<Output, Failure>) -> bool {
         let (answer, error) = (answer(output), output.as_ref().err().map_or("", |failure| &failure.error));
         let has_succeeded = matches!(answer, Answer::Done(_) | Answer::Missing);
         let adds = matches!(call, Call::Set(_) | Call::Replace(_) | Call::Add(_));
         self.answered.whole += 1;
         self.answered.part +=
             u64::from(has_succeeded || (error.starts_with("OOM") && adds && self.plan.spares(false)));
-        let line = format!("{request} -> {answer:?} {error}");
-        self.journal.trace(&line);
-        self.keys[key].timeline.push(format!("{} {line}", self.journal.now()));
+        self.journal.record(Entry { values: self.keys[key].expected.touched(call, &answer), ..entry });
         if let Err((promise, element)) = self.keys[key].expected.judge(call, &answer) {
-            self.object(promise, key, &format!("element {element}"));
+            self.object(promise, key, Some(element), &format!("element {element}"));
         }
         has_succeeded
     }
 
-    fn object(&mut self, promise: &str, key: usize, what: &str) {
-        let Key { name, database, timeline, .. } = &self.keys[key];
+    fn object(&mut self, promise: &str, key: usize, element: Option<u64>, what: &str) {
+        let Key { name, database, .. } = &self.keys[key];
         let what = format!("{name} in database {database} under {}: {what}", self.plan.policy.name());
-        self.violations.push(Violation { timeline: timeline.clone(), ..Violation::new(promise, what) });
+        self.violations.push(self.journal.blame(Violation::new(promise, what), name, element));
     }
 
-    async fn send(&self, via: usize, setup: &str, lines: Vec<String>) -> Vec<Result<Output, Failure>> {
-        let timeout = Timeout::Each(3 * self.plan.options.request_timeout);
-        self.redis.pipeline(Endpoint::with(self.cluster.resp_address(via), setup), &lines, timeout).await
+    async fn send_unjudged(&self, via: usize, setup: &str, lines: Vec<String>) {
+        self.send(via, setup, lines).await.into_iter().for_each(|(entry, _)| self.journal.record(entry));
+    }
+
+    /// Returns each reply with its entry for the timeline.
+    async fn send(
+        &self,
+        via: usize,
+        setup: &str,
+        lines: Vec<String>,
+    ) -> Vec<(Entry, Result<Output, Failure>)> {
+        let (from, timeout) = (self.journal.now(), Timeout::Each(3 * self.plan.options.request_timeout));
+        let replies =
+            self.redis.pipeline(Endpoint::with(self.cluster.resp_address(via), setup), &lines, timeout).await;
+        lines
+            .iter()
+            .zip(replies)
+            .map(|(line, reply)| (entry(via, line, from..self.journal.now(), &reply), reply))
+            .collect()
     }
 }
 

@@ -39,4 +39,6 @@ pub(crate) mod promises;
 mod world;
 
 #[cfg(madsim)]
-pub use world::{run, run_script};
+pub(crate) use world::drive;
+#[cfg(madsim)]
+pub use world::run;

@@ -3,7 +3,7 @@
 mod fleet;
 mod scripted;
 
-use crate::{features::Workload, options::Options, scripts::calm, skew::Skew};
+use crate::{driver::Role, features::Workload, options::Options, scripts::calm, skew::Skew};
 use rand::{
     RngExt as _,
     rngs::StdRng,
@@ -88,8 +88,30 @@ pub(super) enum Step {
     Wait(u64),
 }
 
+impl Step {
+    pub(super) fn role(self) -> Role {
+        match self {
+            Self::Away(..) | Self::Latency(_) | Self::Slow(..) | Self::Memory(_) | Self::RestartAll => {
+                Role::Fault
+            }
+            Self::Leave(_) | Self::Join(_) | Self::Replicas(_) | Self::Depart(_) | Self::Die(_) => {
+                Role::Fault
+            }
+            // Without these, later deaths could cost more members or writes than the cluster can spare.
+            Self::Arrive(_) | Self::Split(_) => Role::Premise,
+            Self::Work(_)
+            | Self::CallOn(_)
+            | Self::Back(_)
+            | Self::Recover
+            | Self::Quiet
+            | Self::Heal
+            | Self::Wait(_) => Role::Fixed,
+        }
+    }
+}
+
 /// A run. Between two recoveries, at most one node is killed.
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub(super) options: Options,
     /// The first members. The other nodes begin as gateways.
     pub(super) founders: usize,
@@ -100,7 +122,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn draw(drawn: Options) -> Self {
+    pub(crate) fn draw(drawn: Options) -> Self {
         if drawn.workload() == Workload::Fleet {
             return Self::draw_fleet(drawn);
         }

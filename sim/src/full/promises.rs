@@ -67,6 +67,18 @@ impl Expected {
         self.elements.iter().filter(|(_, state)| **state != State::Pending).map(|(it, _)| *it).collect()
     }
 
+    /// The elements that a call writes, removes or shows. Ask before the call is judged.
+    #[cfg(madsim)]
+    pub(crate) fn touched(&self, call: Call, answer: &Answer) -> Vec<u64> {
+        match (call, answer) {
+            (Call::Set(new) | Call::Replace(new), _) => [self.stored(), vec![new]].concat(),
+            (Call::Delete, _) => self.stored(),
+            (Call::Add(element) | Call::Remove(element), _) => vec![element],
+            (Call::Read | Call::Pop, Answer::Done(elements)) => elements.clone(),
+            (Call::Read | Call::Pop, _) => Vec::new(),
+        }
+    }
+
     pub(crate) fn judge(&mut self, call: Call, answer: &Answer) -> Result<(), Broken> {
         if let Call::Set(value) | Call::Replace(value) = call {
             self.values.insert(value);

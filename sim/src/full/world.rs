@@ -8,16 +8,13 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, UNREACHABLE, set_weather, until},
+    driver::{self, Ended, Outcome, Verdict},
     fault::{self, How, Quirk::SlowOwner, Weather},
     invariants::{Violation, availability::Share},
     journal::Journal,
     options::Options,
-    run::{Outcome, simulate},
-    scripts::Script,
-    workload::{
-        self,
-        resp::{Connections, Endpoint},
-    },
+    watch::Watch,
+    workload::resp::{Connections, Endpoint},
 };
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
@@ -69,28 +66,21 @@ struct World {
 /// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
 #[must_use]
 pub fn run(drawn: Options, prepare: impl FnOnce()) -> Outcome {
-    run_plan(Plan::draw(drawn), prepare)
+    drive(Plan::draw(drawn), prepare).outcome
 }
 
-/// Runs `script`, if it is one of this workload.
-#[doc(hidden)]
-#[must_use]
-pub fn run_script(script: &Script, seed: u64, prepare: impl FnOnce()) -> Option<Outcome> {
-    Plan::of_script(script, seed).map(|plan| run_plan(plan, prepare))
-}
-
-fn run_plan(plan: Plan, prepare: impl FnOnce()) -> Outcome {
-    simulate(plan.options.seed, prepare, async {
-        let world = World::boot(plan);
-        workload::machine(0).spawn(world.play()).await.expect("nobody kills the clients")
+pub(crate) fn drive(plan: Plan, prepare: impl FnOnce()) -> Ended {
+    driver::run(plan.options.clone(), prepare, async |journal| {
+        let world = World::boot(plan, journal);
+        Watch::health(vec![world.cluster.clone()], world.journal.clone());
+        driver::on_client(0, async move || world.play().await).await
     })
 }
 
 impl World {
-    fn boot(plan: Plan) -> Self {
-        let journal = Journal::new();
+    fn boot(plan: Plan, journal: Arc<Journal>) -> Self {
         set_weather(plan.options.weather);
-        journal.trace(&format!("{} nodes, {}", plan.options.nodes, plan.policy.name()));
+        journal.note(&format!("{} nodes, {}", plan.options.nodes, plan.policy.name()));
         let start = StartOptions::default()
             .memory_policy(plan.policy)
             .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
@@ -104,100 +94,96 @@ impl World {
             may_give_up: false.into(),
             plan: plan.into(),
             cluster: cluster.into(),
-            journal: journal.into(),
+            journal,
             away: Mutex::default(),
             limits: Mutex::default(),
         }
     }
 
-    async fn play(self) -> Outcome {
+    async fn play(self) -> Verdict {
         let clients = |name, keys| {
             Clients::new(name, keys, self.plan.clone(), self.cluster.clone(), self.journal.clone())
         };
         let (mut planned, mut steady) = (clients("a", KEYS.0), clients("b", KEYS.1));
-        let ending = self.phases(&mut planned, &mut steady).await;
+        let ending =
+            self.phases(&mut planned, &mut steady).await.map_err(|violation| self.journal.dated(violation));
         let answered = Share {
             part: planned.answered.part + steady.answered.part,
             whole: planned.answered.whole + steady.answered.whole,
         };
         let mut violations =
             [planned.violations, steady.violations, ending.err().into_iter().collect()].concat();
-        if answered.ratio() < ANSWERED_FLOOR {
+        // Any run would miss the floor with only its failed calls.
+        let omitted = self.journal.steps.omitted_calls();
+        if (Share { part: answered.part + omitted, whole: answered.whole + omitted }).ratio() < ANSWERED_FLOOR
+        {
             let what = format!("{} of {} calls were answered", answered.part, answered.whole);
             violations.push(Violation::new("service", what));
         }
-        let mut outcome = Outcome::judged(self.plan.options.clone(), &self.journal, violations);
-        let report = &mut outcome.report;
-        (report.operations, report.checked) = (answered.whole, PROMISES);
-        (report.usefulness.quorum, report.situations) = (answered, hooks::met());
-        outcome
+        Verdict { violations, checked: PROMISES, answered: Some(answered), ..Verdict::default() }
     }
 
     async fn phases(&self, planned: &mut Clients, steady: &mut Clients) -> Result<(), Violation> {
         self.recover().await?;
-        let is_over = AtomicBool::new(false);
-        let steps = async {
-            let ending = self.follow_plan(planned).await;
-            is_over.store(true, Ordering::Relaxed);
-            ending
-        };
-        let meanwhile = async {
-            while !is_over.load(Ordering::Relaxed) {
-                if !self.is_quiet.load(Ordering::Relaxed) {
-                    self.work(steady, Work::Calls(25)).await;
-                }
-                sleep(THINK).await;
+        let plan = self.plan.steps.iter().map(|step| (step.role(), *step));
+        let plan = driver::follow(&self.journal, plan, async |step| self.take(step, planned).await);
+        let turn = async || {
+            if !self.is_quiet.load(Ordering::Relaxed) {
+                self.work(steady, Work::Calls(25)).await;
             }
+            sleep(THINK).await;
         };
-        join(steps, meanwhile).await.0?;
+        if driver::beside(Box::pin(plan), turn).await?.is_break() {
+            return Ok(());
+        }
         sleep(SPREAD).await;
         self.recover().await?;
-        self.journal.trace(&"audit");
+        self.journal.note("the remaining calls are the final checks");
         let nodes = self.present();
         join(planned.audit(&nodes), steady.audit(&nodes)).await;
         planned.drain(&nodes).await;
         Ok(())
     }
 
-    async fn follow_plan(&self, clients: &mut Clients) -> Result<(), Violation> {
-        for step in self.plan.steps.iter().copied() {
-            self.journal.trace(&format!("step {step:?}"));
-            match step {
-                Step::Work(work) => self.work(clients, work).await,
-                // More copies were refused, so no owner can be spared.
-                Step::Away(..) if self.status().is_some_and(|status| status.replicas < 3) => {}
-                Step::Away(node, outage) => self.take_away(node, outage).await?,
-                Step::Back(node) => self.bring_back(node).await,
-                Step::Latency(latency_max_ms) => {
-                    set_weather(Weather { latency_max_ms, ..self.plan.options.weather })
-                }
-                Step::Slow(node, millis) => {
-                    let how = How::Slow(Duration::from_millis(millis));
-                    self.cluster.apply(fault::Step::Misbehave { node, quirk: SlowOwner, how });
-                }
-                Step::Memory(percent) => {
-                    let bytes = self.plan.options.memory * percent / 100;
-                    self.nodes().for_each(|node| self.cluster.set_memory(node, bytes));
-                }
-                Step::RestartAll => {
-                    let stops =
-                        join_all(self.nodes().map(|node| self.take_away(node, Outage::Stopped))).await;
-                    stops.into_iter().collect::<Result<(), _>>()?;
-                }
-                Step::Leave(_) | Step::Join(_) => _ = self.ask(step).await,
-                Step::Replicas(replicas) => self.change_copies(replicas).await?,
-                Step::Recover => self.recover().await?,
-                Step::Arrive(_)
-                | Step::Depart(_)
-                | Step::Die(_)
-                | Step::Split(_)
-                | Step::CallOn(_)
-                | Step::Quiet
-                | Step::Heal => {
-                    self.change_fleet(step, clients).await?;
-                }
-                Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
+    async fn take(&self, step: Step, clients: &mut Clients) -> Result<(), Violation> {
+        self.journal.trace(&format!("step {step:?}"));
+        match step {
+            Step::Work(work) => self.work(clients, work).await,
+            // More copies were refused, so no owner can be spared.
+            Step::Away(..) if self.status().is_some_and(|status| status.replicas < 3) => {}
+            Step::Away(node, outage) => self.take_away(node, outage).await?,
+            Step::Back(node) => self.bring_back(node).await,
+            Step::Latency(latency_max_ms) => {
+                self.journal.begin_fault("latency", &format!("packets take up to {latency_max_ms} ms"));
+                set_weather(Weather { latency_max_ms, ..self.plan.options.weather })
             }
+            Step::Slow(node, millis) => {
+                self.journal.begin_fault("slow", &format!("node {node} answers {millis} ms late"));
+                let how = How::Slow(Duration::from_millis(millis));
+                self.cluster.apply(fault::Step::Misbehave { node, quirk: SlowOwner, how });
+            }
+            Step::Memory(percent) => {
+                let bytes = self.plan.options.memory * percent / 100;
+                self.journal.note(&format!("nodes start with {percent} % of their memory from now on"));
+                self.nodes().for_each(|node| self.cluster.set_memory(node, bytes));
+            }
+            Step::RestartAll => {
+                let stops = join_all(self.nodes().map(|node| self.take_away(node, Outage::Stopped))).await;
+                stops.into_iter().collect::<Result<(), _>>()?;
+            }
+            Step::Leave(_) | Step::Join(_) => _ = self.ask(step).await,
+            Step::Replicas(replicas) => self.change_copies(replicas).await?,
+            Step::Recover => self.recover().await?,
+            Step::Arrive(_)
+            | Step::Depart(_)
+            | Step::Die(_)
+            | Step::Split(_)
+            | Step::CallOn(_)
+            | Step::Quiet
+            | Step::Heal => {
+                self.change_fleet(step, clients).await?;
+            }
+            Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
         }
         Ok(())
     }
@@ -211,6 +197,8 @@ impl World {
 
     async fn take_away(&self, node: usize, outage: Outage) -> Result<(), Violation> {
         self.away.lock().insert(node, outage);
+        self.journal
+            .begin_fault(self.cluster.name(node), &format!("node {node} is {outage:?}").to_lowercase());
         self.limits.lock().extend(self.cluster.held(node).map(|held| (node, held.max_bytes)));
         match outage {
             Outage::Paused => self.cluster.apply(fault::Step::Pause(node)),
@@ -230,6 +218,7 @@ impl World {
 
     async fn bring_back(&self, node: usize) {
         let Some(outage) = self.away.lock().remove(&node) else { return };
+        self.journal.end_faults(self.cluster.name(node));
         match outage {
             Outage::Paused => self.cluster.apply(fault::Step::Resume(node)),
             Outage::Isolated => self.on_links(node, |from, to| fault::Step::Mend { from, to }),
@@ -238,7 +227,7 @@ impl World {
         }
         if !until(THINK, || self.cluster.up().contains(&node)).await {
             // It may refuse to start with less memory than its snapshot needs, but not with as much as it had.
-            self.journal.trace(&format!("step: node {node} gets its memory back"));
+            self.journal.note(&format!("node {node} gets its memory back"));
             self.cluster.set_memory(node, self.limits.lock()[&node]);
             self.cluster.apply(fault::Step::Start(node));
         }
@@ -288,7 +277,7 @@ impl World {
                 },
             );
             let Ok(Ok(Some(answer))) = tokio::time::timeout(2 * OPERATOR, call).await else { continue };
-            self.journal.trace(&format!("step {change:?}: {answer:?}"));
+            self.journal.note(&format!("the operator asks for {change:?}: {answer:?}"));
             if answer.is_ok() {
                 return true;
             }
@@ -299,6 +288,7 @@ impl World {
 
     async fn recover(&self) -> Result<(), Violation> {
         self.nodes().for_each(|node| self.cluster.apply(fault::Step::Behave { node, quirk: SlowOwner }));
+        self.journal.end_faults("slow");
         join_all(self.nodes().map(|node| self.bring_back(node))).await;
         let began = Instant::now();
         while !until(OPERATOR, || self.is_whole()).await {
@@ -315,6 +305,7 @@ impl World {
             }
         }
         set_weather(self.plan.options.weather);
+        self.journal.end_faults("latency");
         // A node gives up only after a long wait, and metrics are dear.
         match self.nodes().find(|node| {
             began.elapsed() > OPERATOR
@@ -345,7 +336,7 @@ impl World {
             let (endpoint, lines) =
                 (Endpoint::new(self.cluster.resp_address(node)), [format!("CONFIG SET maxmemory {bytes}")]);
             let answer = Connections::default().call(endpoint, &lines, LIMIT).await;
-            self.journal.trace(&format!("step: more memory for node {node}: {answer:?}"));
+            self.journal.note(&format!("more memory for node {node}: {answer:?}"));
         }
     }
 

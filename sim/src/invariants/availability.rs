@@ -9,7 +9,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use shoal_proto::types::Consistency;
 
-const NAME: &str = "availability";
+pub(crate) const NAME: &str = "availability";
 /// Share of QUORUM operations that succeed while no more owners are out than the level tolerates.
 const TOLERATED_FLOOR: f64 = 0.8;
 /// Share of all QUORUM operations that succeed, whatever is out.

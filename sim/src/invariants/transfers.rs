@@ -49,12 +49,19 @@ fn check(records: &[Record], evicts: bool) -> Vec<Violation> {
         judge.delivered(),
         judge.balanced(),
     ];
-    objections.into_iter().flatten().map(|(promise, what)| Violation::new(promise, what)).collect()
+    objections.into_iter().flatten().collect()
 }
 
-type Objection = Option<(&'static str, String)>;
+type Objection = Option<Violation>;
 
 impl Judge<'_> {
+    /// Objects to the answer of the call `by`, which contradicts the call with the number `other`.
+    fn object(&self, promise: &str, what: &str, other: Option<u64>, by: &Record) -> Objection {
+        let calls = other.and_then(|other| self.records.get(&other).copied()).into_iter().chain([by]);
+        let what = calls.fold(what.to_owned(), |text, call| format!("{text}\n  {}", call.line()));
+        Some(Violation { at: Some(by.end.0), ..Violation::new(promise, what) })
+    }
+
     /// An element stands once, and only in a list to which its call may have added it.
     fn once(&self) -> Objection {
         self.looks.iter().find_map(|look| {
@@ -65,7 +72,12 @@ impl Judge<'_> {
                     .is_some_and(|it| it.answer != Err(false) && lists(it).contains(&look.list))
             };
             let number = look.elements.iter().find(|number| !is_due(number) || !seen.insert(**number))?;
-            Some(("once", format!("list {} has {number} once too often: {}", look.list, look.by.number)))
+            self.object(
+                "once",
+                &format!("list {} has {number} once too often", look.list),
+                Some(*number),
+                look.by,
+            )
         })
     }
 
@@ -100,7 +112,7 @@ impl Judge<'_> {
             };
             let torn =
                 look.elements.iter().filter_map(|number| self.records.get(number).copied()).find(is_torn)?;
-            Some(("whole", format!("audit {} finds half of {torn:?}", look.by.number)))
+            self.object("whole", "an audit finds half of a transfer", Some(torn.number), look.by)
         })
     }
 
@@ -118,13 +130,18 @@ impl Judge<'_> {
             let has_gone =
                 |number: &&u64| gone.get(&(*list, **number)).is_some_and(|since| *since < by.start);
             if let Some(number) = elements.iter().find(has_gone).filter(|_| !may_return) {
-                return Some(("no return", format!("{number} is back in list {list}: {}", by.number)));
+                return self.object(
+                    "no return",
+                    &format!("{number} is back in list {list}"),
+                    Some(*number),
+                    by,
+                );
             }
             let due = known.range((*list, 0)..(list + 1, 0)).filter(|(_, since)| **since < by.start);
             let due = due.filter(|(element, _)| !popped.contains(element));
             for (element @ (_, number), _) in due.filter(|((_, number), _)| !elements.contains(number)) {
                 if !self.may_have_lost(look, |call| [Call::Delete(*list), Call::Flush].contains(&call)) {
-                    return Some(("kept", format!("list {list} has lost {number}: {}", by.number)));
+                    return self.object("kept", &format!("list {list} has lost {number}"), Some(*number), by);
                 }
                 gone.entry(*element).or_insert(by.end);
             }
@@ -150,16 +167,18 @@ impl Judge<'_> {
                 let told = lists(record).into_iter().zip(items(answer)).find(|(list, _)| *list == look.list);
                 told.is_some_and(|(_, length)| *length != Output::Integer(*place))
             })?;
-            Some((
+            self.object(
                 "first answer",
-                format!("{:?} stands elsewhere in list {}", self.records[number], look.list),
-            ))
+                &format!("{number} stands elsewhere in list {}", look.list),
+                Some(*number),
+                look.by,
+            )
         })
     }
 
     /// A job is handed out once, and is among the moved ones from then on.
     fn taken(&self) -> Objection {
-        let mut jobs = BTreeSet::new();
+        let mut jobs = BTreeMap::new();
         self.records.values().find_map(|take| {
             let (Call::Take, Ok(job @ Output::Bulk(_))) = (take.call, &take.answer) else { return None };
             let mut later = self.looks.iter().filter(|look| look.list == WAITING && look.by.start > take.end);
@@ -167,16 +186,25 @@ impl Judge<'_> {
                 let moved = look.by.answer.as_ref().map_or(&[][..], |lists| items(&items(lists)[WORKING]));
                 !moved.contains(job) && !self.may_have_lost(look, |call| call == Call::Flush)
             };
-            (!jobs.insert(number(job)) || later.any(lacks)).then(|| ("moved once", format!("{take:?}")))
+            if let Some(first) = jobs.insert(number(job), take.number) {
+                return self.object("moved once", "a job is handed out twice", Some(first), take);
+            }
+            self.object(
+                "moved once",
+                "a job is not among the moved ones",
+                Some(take.number),
+                later.find(|look| lacks(look))?.by,
+            )
         })
     }
 
     /// A job that a living node has delivered does not return.
     fn delivered(&self) -> Objection {
-        let (pop, _) = self.pops().find(|(pop, job)| {
-            self.looks.iter().any(|look| look.by.start > pop.end && look.elements.contains(job))
-        })?;
-        Some(("delivered", format!("the job of {pop:?} is back")))
+        self.pops().find_map(|(pop, job)| {
+            let look =
+                self.looks.iter().find(|look| look.by.start > pop.end && look.elements.contains(&job))?;
+            self.object("delivered", "a delivered job is back", Some(pop.number), look.by)
+        })
     }
 
     /// The pops that have delivered a job, with its number.
@@ -199,7 +227,8 @@ impl Judge<'_> {
         self.records.values().filter(|_| !self.evicts).find_map(|record| {
             let (Call::Balances, Ok(answer)) = (record.call, &record.answer) else { return None };
             let sum: i64 = items(items(answer).last()?).iter().map(balance).map(i64::from).sum();
-            (sum != 0).then(|| ("balanced", format!("{record:?}")))
+            (sum != 0)
+                .then(|| self.object("balanced", &format!("the balances add up to {sum}"), None, record))?
         })
     }
 

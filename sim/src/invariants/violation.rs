@@ -21,6 +21,25 @@ pub struct Violation {
 }
 
 impl Violation {
+    /// The name of a panic. Its text begins with the place.
+    pub(crate) const PANIC: &str = "panic";
+    /// The name of an error that a test has returned.
+    pub(crate) const TEST: &str = "test";
+
+    /// The one to look at first. One that concerns a key tells more.
+    pub(crate) fn foremost(all: &[Self]) -> Option<&Self> {
+        all.iter().find(|violation| violation.key.is_some()).or(all.first())
+    }
+
+    /// What two runs share that fail in the same way.
+    pub(crate) fn cause(&self) -> String {
+        match self.invariant.as_str() {
+            Self::PANIC => self.what.split(": ").next().unwrap_or_default().to_owned(),
+            Self::TEST => self.what.replace(|it: char| it.is_ascii_digit(), ""),
+            promise => promise.to_owned(),
+        }
+    }
+
     /// A violation that concerns the whole cluster.
     #[must_use]
     pub fn new(invariant: &str, what: impl Into<String>) -> Self {

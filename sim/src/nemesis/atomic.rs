@@ -24,8 +24,9 @@ impl Nemesis {
     /// Has owners lose single messages of rounds, beside all other faults. That leaves edits undecided and makes leaders compete.
     /// It happens once at the start, and again and again in runs with data cuts.
     pub(crate) async fn disturb_rounds(mut self) {
-        let mut rng = self.world.options.stream("rounds");
-        while !*self.stop.borrow() {
+        const LANE: &str = "rounds";
+        let mut rng = self.world.options.stream(LANE);
+        while !self.is_done(LANE) {
             let key = KeyId(rng.random_range(0..self.world.options.keys));
             let mut nodes = self.world.cluster.nodes_around(key, &mut rng);
             nodes.truncate(rng.random_range(1..=self.world.options.replicas));
@@ -33,14 +34,18 @@ impl Nemesis {
                 VERDICTS if self.world.ledger.is_some() => COMMITS,
                 place => place,
             };
-            let (from, how) = (self.world.journal.now(), hooks::Quirk::Percent(rng.random_range(30..=100)));
-            self.world.journal.trace(&format!("{place} at {nodes:?}: {how:?}"));
-            nodes.iter().for_each(|node| self.set(*node, place, Some(how)));
-            self.wait(gap(&mut rng, LOSS)).await;
-            nodes.iter().for_each(|node| self.set(*node, place, None));
-            // A round waits for a lost message until its deadline.
-            let to = self.world.journal.now().plus(self.world.options.request_timeout);
-            self.world.journal.incident(Incident { kind: FaultKind::DataCut, nodes, from, to });
+            let (percent, lasts) = (rng.random_range(30..=100), gap(&mut rng, LOSS));
+            if self.admits(LANE).await {
+                let from = self.world.journal.now();
+                self.world.journal.begin_fault(LANE, &format!("{place} at nodes {nodes:?}, {percent} %"));
+                nodes.iter().for_each(|node| self.set(*node, place, Some(hooks::Quirk::Percent(percent))));
+                self.wait(lasts).await;
+                nodes.iter().for_each(|node| self.set(*node, place, None));
+                self.world.journal.end_faults(LANE);
+                // A round waits for a lost message until its deadline.
+                let to = self.world.journal.now().plus(self.world.options.request_timeout);
+                self.world.journal.incident(Incident { kind: FaultKind::DataCut, nodes, from, to });
+            }
             if !self.world.options.faults.contains(&FaultKind::DataCut) {
                 return;
             }

@@ -1,13 +1,17 @@
 //! Redis clients that produce, consume, block, publish and subscribe.
 
-use super::promises::{Fate, Jobs, Messages, Stream, ensure};
+use super::promises::{Jobs, Messages, Stream, ensure};
 use crate::{
-    SimCluster, Simulation, ending,
+    SimCluster, Simulation,
+    driver::Ended,
+    ending,
     fault::FaultKind,
     invariants::Violation,
+    journal::{Journal, Request},
     options::Options,
     scripts::{Script, situations::DEATH_AFTER_POP},
-    workload::resp::{Connections, Endpoint, Failure, Subscription},
+    timeline::{Entry, Fate},
+    workload::resp::{Connections, Endpoint, Failure, Subscription, entry, fate},
 };
 use futures::{
     FutureExt as _,
@@ -42,6 +46,11 @@ const AFTERMATH: Duration = Duration::from_secs(6);
 const PROMPT: Duration = Duration::from_millis(200);
 /// The lists of jobs, which lie in different slots.
 const LISTS: [&str; 2] = ["urgent", "later"];
+/// The keys under which the timeline shows the calls. A pop names both lists, so they count as one.
+const JOBS: &str = "jobs";
+const STREAM: &str = "events";
+const CHANNEL: &str = "news";
+const BELL: &str = "bell";
 
 /// What happens in a run.
 #[derive(Clone, Copy)]
@@ -74,32 +83,26 @@ struct Client<'a> {
 
 /// Makes the run with the seed of `drawn`, and tells of it. See [`run_scenario`](crate::run_scenario) for what must not come before.
 pub fn run(drawn: &Options, page: Option<&Path>, replay: &str) -> ExitCode {
+    ending::tell_all(&drive(drawn), page, replay)
+}
+
+pub(crate) fn drive(drawn: &Options) -> Ended {
     let redelivers = drawn.stream("redelivery").random_ratio(1, 3);
     let faults = drawn.faults.iter().copied().chain([FaultKind::Repeat]).filter(|_| !redelivers);
     let simulation = Simulation::with_nodes(drawn.nodes).faults(faults);
-    run_plan(Plan::Drawn { redelivers }, &simulation, drawn, page, replay)
+    run_plan(Plan::Drawn { redelivers }, &simulation, drawn)
 }
 
-/// Runs `script` and tells of it, if it is one of this workload.
-#[doc(hidden)]
-#[must_use]
-pub fn run_script(script: &Script, seed: u64, page: Option<&Path>, replay: &str) -> Option<ExitCode> {
-    (script.name == DEATH_AFTER_POP.name).then(|| {
-        let options = script.scenario(seed).options;
-        run_plan(Plan::DeathAfterPop, &Simulation::with_nodes(options.nodes), &options, page, replay)
-    })
+/// Runs `script`, if it is one of this workload.
+pub(crate) fn drive_script(script: &Script, options: &Options) -> Option<Ended> {
+    (script.name == DEATH_AFTER_POP.name)
+        .then(|| run_plan(Plan::DeathAfterPop, &Simulation::with_nodes(options.nodes), options))
 }
 
-fn run_plan(
-    plan: Plan,
-    simulation: &Simulation,
-    drawn: &Options,
-    page: Option<&Path>,
-    replay: &str,
-) -> ExitCode {
+fn run_plan(plan: Plan, simulation: &Simulation, drawn: &Options) -> Ended {
     let options = Options { old_nodes: drawn.old_nodes.clone(), ..simulation.options(drawn.clone()) };
     let rng = drawn.stream("queues").into();
-    let (mut outcome, notes) = simulation.run_seed(options, async move |cluster| {
+    simulation.run_seed(options, async move |cluster| {
         let (numbers, is_over, stream, jobs, heard) = Default::default();
         let run = Arc::new(Run { cluster, rng, numbers, is_over, stream, jobs, heard });
         let subscribers = try_join_all((0..run.nodes()).map(|node| run.subscribe(node)));
@@ -112,9 +115,7 @@ fn run_plan(
             Err(violation) = subscribers => Err(violation.into()),
             verdict = play => Ok(verdict?),
         }
-    });
-    outcome.report.operations = notes.len() as u64;
-    ending::tell_with_notes(&outcome, &notes, page, replay)
+    })
 }
 
 impl Run {
@@ -140,7 +141,7 @@ impl Run {
             self.turn_on_redelivery().await?;
         }
         let pair =
-            [0, 1].into_iter().flat_map(|it| [self.consume(it).boxed_local(), self.pop().boxed_local()]);
+            [0, 1].into_iter().flat_map(|it| [self.consume(it).boxed_local(), self.pop(it).boxed_local()]);
         let senders = [self.produce().boxed_local(), self.push().boxed_local(), self.publish().boxed_local()];
         join(faults, join_all(pair.chain(senders))).await;
         sleep(AFTERMATH).await;
@@ -174,10 +175,15 @@ impl Run {
     }
 
     async fn fail_one_at_a_time(&self) {
+        let mut rng = self.cluster.0.world.options.stream("faults");
         for _ in 0..3 {
-            self.think().await;
+            sleep(Duration::from_millis(rng.random_range(0..THINK_MS))).await;
             let (node, kind, millis) =
-                (self.draw(self.nodes() as u64) as usize, self.draw(5), self.draw(3_000));
+                (rng.random_range(0..self.nodes()), rng.random_range(0..5), rng.random_range(0..3_000));
+            if !self.journal().steps.fault("faults").await {
+                sleep(Duration::from_millis(millis) + AFTERMATH).await;
+                continue;
+            }
             match kind {
                 0 => self.cluster.stop(node).await,
                 1 => self.cluster.pause(node).await,
@@ -192,7 +198,7 @@ impl Run {
 
     async fn produce(&self) {
         let mut client = self.client();
-        while let Some(entry) = self.next_turn().await {
+        while let Some(entry) = client.next_turn("producer", STREAM).await {
             let fate = fate(&client.call(&format!("XADD events * number {entry}")).await);
             self.stream.lock().added.insert(entry, fate);
         }
@@ -201,7 +207,7 @@ impl Run {
     /// Leaves some entries unacknowledged, and claims those of others.
     async fn consume(&self, name: usize) {
         let mut client = self.client();
-        while self.next_turn().await.is_some() {
+        while client.next_turn(&format!("consumer-{name}"), STREAM).await.is_some() {
             let entries = if self.draw(8) == 0 {
                 let claimed = entries(
                     client.call(&format!("XAUTOCLAIM events group {name} 1000 0 COUNT 5")).await.ok(),
@@ -223,16 +229,16 @@ impl Run {
 
     async fn push(&self) {
         let mut client = self.client();
-        while let Some(job) = self.next_turn().await {
+        while let Some(job) = client.next_turn("pusher", JOBS).await {
             let fate =
                 fate(&client.call(&format!("RPUSH {} {job}", LISTS[job as usize % LISTS.len()])).await);
             self.jobs.lock().pushed.insert(job, fate);
         }
     }
 
-    async fn pop(&self) {
+    async fn pop(&self, name: usize) {
         let mut client = self.client();
-        while self.next_turn().await.is_some() {
+        while client.next_turn(&format!("popper-{name}"), JOBS).await.is_some() {
             let popped = client.call(&format!("BLPOP {} 0.7", LISTS.join(" "))).await;
             let mut jobs = self.jobs.lock();
             jobs.pops_in_doubt += usize::from(fate(&popped) == Fate::InDoubt);
@@ -242,7 +248,7 @@ impl Run {
 
     async fn publish(&self) {
         let mut client = self.client();
-        while let Some(message) = self.next_turn().await {
+        while let Some(message) = client.next_turn("publisher", CHANNEL).await {
             drop(client.call(&format!("PUBLISH news {}-{message}", client.connection)).await);
         }
     }
@@ -258,7 +264,17 @@ impl Run {
                         text.split_once('-').and_then(|(from, it)| from.parse().ok().zip(it.parse().ok()));
                     let (from, message) =
                         numbers.ok_or_else(|| Violation::new("messages in order", &text))?;
-                    messages.receive(from, message)?;
+                    let (row, now) = (format!("subscriber {node}"), self.journal().now());
+                    let request = Request {
+                        row,
+                        from: now,
+                        key: Some(CHANNEL.to_owned()),
+                        writes: false,
+                        text: format!("message at node {node}"),
+                    };
+                    self.journal()
+                        .record(Entry { values: vec![message], ..request.answered(now, &text, Fate::Done) });
+                    messages.receive(from, message).map_err(|it| self.blame(it, CHANNEL))?;
                     self.heard.lock().insert((node, message));
                     (0..connection.min(1)).for_each(|_| sometimes("subscriber connected again"));
                 }
@@ -277,7 +293,7 @@ impl Run {
             [all, rest, pending].map(|it| Vec::from_iter(entries(Some(it)).into_iter().map(|it| it.1)));
         let mut stream = self.stream.lock();
         stream.delivered.extend(rest);
-        stream.check(&all, &pending.into_iter().collect())
+        stream.check(&all, &pending.into_iter().collect()).map_err(|it| self.blame(it, STREAM))
     }
 
     async fn audit_jobs(&self, redelivers: bool) -> Result<(), Violation> {
@@ -285,7 +301,7 @@ impl Run {
             let rest = self.client().expect(&format!("LPOP {list} 10000")).await?;
             self.jobs.lock().popped.extend(numbers(&rest));
         }
-        if self.jobs.lock().check(redelivers)? {
+        if self.jobs.lock().check(redelivers).map_err(|it| self.blame(it, JOBS))? {
             sometimes("job redelivered");
         }
         Ok(())
@@ -301,26 +317,30 @@ impl Run {
             let ring = async {
                 sleep(PROMPT).await;
                 other.expect(&format!("PUBLISH news {}-{message}", other.connection)).await?;
-                other.expect("RPUSH bell 1").await.map(|_| Instant::now())
+                other.expect(&format!("RPUSH bell {message}")).await.map(|_| Instant::now())
             };
             let (woken, rung) = join(wait, ring).await;
             let late = woken?.saturating_duration_since(rung?);
-            ensure(late < PROMPT, "wake-ups", || {
-                format!("a client of node {node} was woken after {late:?}")
-            })?;
+            ensure(late < PROMPT, "wake-ups", || format!("a client of node {node} was woken after {late:?}"))
+                .map_err(|it| self.journal().blame(it, BELL, Some(message)))?;
             sleep(PROMPT).await;
             let deaf = (0..self.nodes()).find(|it| !self.heard.lock().contains(&(*it, message)));
             ensure(deaf.is_none(), "messages arrive", || {
                 format!("node {deaf:?} has missed message {message}")
-            })?;
+            })
+            .map_err(|it| self.journal().blame(it, CHANNEL, Some(message)))?;
         }
         Ok(())
     }
 
-    /// A new number after a pause, unless the clients are done.
-    async fn next_turn(&self) -> Option<u64> {
-        self.think().await;
-        (!self.is_over.load(Relaxed)).then(|| self.numbers.fetch_add(1, Relaxed))
+    /// Adds the calls on `key` that have to do with the number that a violation is about.
+    fn blame(&self, violation: Violation, key: &str) -> Violation {
+        let number = violation.what.split(|it: char| !it.is_ascii_digit()).find_map(|word| word.parse().ok());
+        self.journal().blame(violation, key, number)
+    }
+
+    fn journal(&self) -> &Journal {
+        &self.cluster.0.world.journal
     }
 
     async fn think(&self) {
@@ -347,11 +367,37 @@ impl Run {
 }
 
 impl Client<'_> {
+    /// Waits for the next step of `actor`, and returns a new number for it, unless the clients are done.
+    async fn next_turn(&mut self, actor: &str, key: &str) -> Option<u64> {
+        let (run, steps) = (self.run, &self.run.journal().steps);
+        // The pauses come from a stream that all clients share. A shrunk run has the time of each step instead.
+        if !steps.is_shrunk() {
+            run.think().await;
+        }
+        while !run.is_over.load(Relaxed) && steps.has_more(actor) != Some(false) {
+            let Some((node, _)) = steps.call_via(actor, self.node).await else { continue };
+            steps.name_key(key);
+            if node != self.node {
+                *self = Self { node, ..run.client() };
+            }
+            return Some(run.numbers.fetch_add(1, Relaxed));
+        }
+        None
+    }
+
     async fn call(&mut self, line: &str) -> Result<Output, Failure> {
+        let (journal, from) = (self.run.journal(), self.run.journal().now());
         let answer =
             self.redis.call(Endpoint::new(self.run.address(self.node)), &[line.to_owned()], PATIENCE).await;
-        let shown = answer.as_ref().map_or_else(|failure| failure.error.clone(), text);
-        self.run.cluster.0.world.journal.note(format!("node {}: {line} -> {shown:.200}", self.node));
+        let key = [STREAM, CHANNEL, BELL].into_iter().find(|key| line.contains(key)).unwrap_or(JOBS);
+        let sends = ["XADD", "RPUSH", "PUBLISH"].iter().any(|command| line.starts_with(command));
+        let sent = line.rsplit([' ', '-']).next().filter(|_| sends).and_then(|number| number.parse().ok());
+        let values = answer.iter().flat_map(numbers).chain(sent).collect();
+        journal.record(Entry {
+            key: Some(key.to_owned()),
+            values,
+            ..entry(self.node, line, from..journal.now(), &answer)
+        });
         if answer.is_err() {
             *self = self.run.client();
         }
@@ -363,14 +409,6 @@ impl Client<'_> {
         self.call(line)
             .await
             .map_err(|failure| Violation::new("service", format!("{line}: {}", failure.error)))
-    }
-}
-
-fn fate(answer: &Result<Output, Failure>) -> Fate {
-    match answer {
-        Ok(_) => Fate::Done,
-        Err(Failure { maybe: true, .. }) => Fate::InDoubt,
-        Err(_) => Fate::Refused,
     }
 }
 

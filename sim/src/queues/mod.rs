@@ -9,4 +9,6 @@ mod clients;
 mod promises;
 
 #[cfg(madsim)]
-pub use clients::{run, run_script};
+pub use clients::run;
+#[cfg(madsim)]
+pub(crate) use clients::{drive, drive_script};

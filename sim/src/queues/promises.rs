@@ -1,16 +1,9 @@
 //! Pure: what streams, lists and channels promise. Every entry, job and message is a number that is sent once.
+//!
+//! The first number in the text of a violation is the one that it is about.
 
-use crate::invariants::Violation;
+use crate::{invariants::Violation, timeline::Fate};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// What became of a call that changes something.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
-    Done,
-    /// It may take effect once, at any later time.
-    InDoubt,
-    Refused,
-}
 
 /// A stream with one producer and one consumer group.
 #[derive(Debug, Default)]
@@ -39,8 +32,10 @@ impl Stream {
         check_sent("entries stay", &self.added, entries)?;
         let done = self.added.iter().filter(|(_, fate)| **fate == Fate::Done).map(|(entry, _)| *entry);
         let stored = entries.iter().filter(|entry| self.added[entry] == Fate::Done).copied();
-        ensure(stored.eq(done), "entries stay", || {
-            format!("acknowledged entries are lost or out of order: {entries:?}")
+        ensure(stored.clone().eq(done.clone()), "entries stay", || {
+            let same = stored.clone().zip(done.clone()).take_while(|(stored, done)| stored == done).count();
+            let first = done.clone().nth(same).or(stored.clone().nth(same)).unwrap_or_default();
+            format!("acknowledged entry {first} is lost or out of order: {entries:?}")
         })?;
         for (promise, numbers) in [("entries stay", entries), ("delivered once", &self.delivered)] {
             repeated(numbers)

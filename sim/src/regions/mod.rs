@@ -1,12 +1,16 @@
 //! Runs of two or three regions: one caller works through a [`Plan`] of calls and faults, while copies and comparisons race it.
 //!
-//! `world` takes the steps on real nodes, and `promises` judges what they show.
+//! `world` takes the steps on real nodes, `calls` makes the calls, and `promises` judges what they show.
 
+#[cfg(madsim)]
+mod calls;
 #[cfg(madsim)]
 mod promises;
 #[cfg(madsim)]
 mod world;
 
+#[cfg(madsim)]
+pub(crate) use world::drive;
 #[cfg(madsim)]
 pub use world::run;
 

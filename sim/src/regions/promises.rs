@@ -1,10 +1,13 @@
 //! What regions promise, and the record of calls that it is judged by.
 
-use super::{Call, KEYS, Plan, Step};
-use crate::invariants::Violation;
+use super::{Call, KEYS, Plan, Step, calls::label};
+use crate::{invariants::Violation, journal::Journal};
 use shoal_node::coordinator::Outcome;
 use shoal_proto::types::{Entry, Tag, Value};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// How many promises a run checks.
 pub(super) const COUNT: usize = 8;
@@ -33,8 +36,8 @@ struct KeyRecord {
     is_uncertain: bool,
 }
 
-#[derive(Default)]
 pub(super) struct Promises {
+    journal: Arc<Journal>,
     keys: [KeyRecord; KEYS],
     /// The tags of acknowledged values, by the number of their call.
     tags: BTreeMap<u64, Tag>,
@@ -46,8 +49,22 @@ pub(super) struct Promises {
 }
 
 impl Promises {
+    pub(super) fn new(journal: Arc<Journal>) -> Self {
+        let (keys, tags, writes, has_forgotten, violations) = Default::default();
+        Self { journal, keys, tags, writes, has_forgotten, violations }
+    }
+
     pub(super) fn object(&mut self, promise: &str, what: String) {
-        self.violations.push(Violation::new(promise, what));
+        self.violations.push(self.journal.dated(Violation::new(promise, what)));
+    }
+
+    /// Objects to the last call on `key`, which contradicts those that were told `tag`.
+    fn blame(&mut self, key: usize, tag: Option<Tag>, promise: &str, what: String) {
+        self.violations.push(self.journal.blame(
+            Violation::new(promise, what),
+            &label(key),
+            tag.map(Tag::to_bits),
+        ));
     }
 
     /// Notes a call other than a read. `tag` is that of an acknowledged plain write.
@@ -91,17 +108,27 @@ impl Promises {
         let Some(value) = value else { return };
         let what = format!("region {region} shows key {key} at {tag:?} revision {revision:?}");
         if shown > rank {
-            self.object("no region goes back", format!("{what} after {shown:?}"));
+            self.blame(key, Some(shown.0), "no region goes back", format!("{what} after {shown:?}"));
         }
         let number =
             str::from_utf8(value.as_bytes()).ok().and_then(|it| it.trim_end_matches('+').parse().ok());
         let Some(written) = number.and_then(|number| self.tags.get(&number).copied()) else { return };
         if tag == revision && tag != written {
-            self.object("versions cross unchanged", format!("{what}, written at {written:?}"));
+            self.blame(
+                key,
+                Some(written),
+                "versions cross unchanged",
+                format!("{what}, written at {written:?}"),
+            );
         }
         let replaced = self.keys[key].writes.iter().find(|it| it.region == region && it.tag > written);
         if let Some(replaced) = replaced.filter(|_| !self.has_forgotten).map(|write| write.tag) {
-            self.object("edits revive nothing", format!("{what}, which it has replaced at {replaced:?}"));
+            self.blame(
+                key,
+                Some(replaced),
+                "edits revive nothing",
+                format!("{what}, which it has replaced at {replaced:?}"),
+            );
         }
     }
 
@@ -111,7 +138,12 @@ impl Promises {
             // The program may have stored the region's own edit anew.
             self.writes += 1;
         } else if let Some(edit) = held.find(|entry| entry.rank().local_ballot().is_some()) {
-            self.object("reads make no version", format!("region {region} holds key {key} as {edit:?}"));
+            self.blame(
+                key,
+                None,
+                "reads make no version",
+                format!("region {region} holds key {key} as {edit:?}"),
+            );
         }
     }
 
@@ -131,13 +163,17 @@ impl Promises {
         let must_hold =
             |region| kept.is_some_and(|it| it.region == region || !(0..plan.regions.len()).any(evicts));
         if let Some((region, _)) = copies.iter().find(|(region, copy)| copy.is_none() && must_hold(*region)) {
-            self.object(
+            self.blame(
+                key,
+                least,
                 "only its own evictions cost a region values",
                 format!("region {region} lacks key {key}"),
             );
         }
         if values.iter().any(|version| Some(version.tag) < least || *version != values[0]) {
-            self.object(
+            self.blame(
+                key,
+                least,
                 "regions converge",
                 format!("key {key} was written at {least:?}, owners hold {copies:?}"),
             );

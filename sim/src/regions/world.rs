@@ -1,26 +1,25 @@
 //! Takes the steps of a plan on real nodes.
 
 use super::{
-    Call, KEYS, Look, Plan, SETTLED_MS, Step,
+    Call, KEYS, Plan, SETTLED_MS, Step,
+    calls::{self, Reply, Sent, key_of, label},
     promises::{self, Promises},
 };
 use crate::{
     cluster::{Cluster, set_weather, until},
+    driver::{self, Ended, Outcome, Role, Verdict},
     fault::{self, How, Quirk::SlowOwner},
-    journal::Journal,
+    journal::{Journal, Request},
     options::Options,
-    run::{Outcome, simulate},
     scripts::calm,
     skew::Skew,
+    timeline::{self, Fate},
+    watch::Watch,
 };
 use madsim::{net::NetSim, runtime::Handle};
 use shoal_membership::hooks::{self, Quirk};
-use shoal_node::{
-    RunningNode,
-    coordinator::{Coordinator, Expiry, GetReply, RequestOptions},
-    limits,
-};
-use shoal_proto::types::{Consistency, Entry, Key, NamedKey, Program, Tag, Value};
+use shoal_node::{RunningNode, coordinator::Coordinator, limits};
+use shoal_proto::types::{Entry, Tag};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     task::JoinHandle,
@@ -40,7 +39,7 @@ const QUIRKS: [&str; 3] = ["copies lost", "late copies", "slow region"];
 struct World {
     plan: Plan,
     clusters: Vec<Arc<Cluster>>,
-    journal: Journal,
+    journal: Arc<Journal>,
     promises: Promises,
     rejoining: Option<JoinHandle<()>>,
     calls: u64,
@@ -50,20 +49,32 @@ struct World {
 /// Makes the run of `plan` with the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
 #[must_use]
 pub fn run(plan: Plan, drawn: Options, prepare: impl FnOnce()) -> Outcome {
+    drive(plan, drawn, prepare).outcome
+}
+
+pub(crate) fn drive(plan: Plan, drawn: Options, prepare: impl FnOnce()) -> Ended {
     let (settle_step, gossip_interval) = (Duration::from_secs(1), Duration::from_secs(1));
     let old_nodes = drawn.old_nodes.clone();
     let options =
         Options { nodes: plan.nodes, old_nodes, vnodes: 4, settle_step, gossip_interval, ..calm(drawn) };
-    simulate(options.seed, prepare, async {
-        let mut world = World::boot(plan, &options);
-        world.play().await;
-        world.report(options)
+    driver::run(options.clone(), prepare, async |journal| {
+        let mut world = World::boot(plan, &options, journal.clone());
+        Watch::health(world.clusters.clone(), journal);
+        Box::pin(world.play()).await;
+        Verdict { violations: world.promises.violations, checked: promises::COUNT, ..Verdict::default() }
     })
 }
 
+fn role(step: Step) -> Role {
+    match step {
+        Step::Call(_, key) => Role::Call(label(key)),
+        Step::Mend | Step::Start | Step::Wait(_) => Role::Fixed,
+        _ => Role::Fault,
+    }
+}
+
 impl World {
-    fn boot(plan: Plan, options: &Options) -> Self {
-        let journal = Journal::new();
+    fn boot(plan: Plan, options: &Options, journal: Arc<Journal>) -> Self {
         set_weather(options.weather);
         let clusters = plan.regions.iter().enumerate().map(|(number, region)| {
             let skews = vec![Skew { offset_ms: region.ahead_ms, drift_ppm: 0 }; plan.nodes];
@@ -74,8 +85,8 @@ impl World {
         Self {
             clusters: clusters.collect(),
             plan,
+            promises: Promises::new(journal.clone()),
             journal,
-            promises: Promises::default(),
             rejoining: None,
             calls: 0,
             answered: 0,
@@ -86,19 +97,24 @@ impl World {
         let regions = 0..self.clusters.len();
         self.await_comparisons(|_| true).await;
         let heal = regions.clone().map(|region| (region, Step::Mend));
-        for (region, step) in self.plan.steps.clone().into_iter().chain(heal) {
-            self.journal.trace(&format!("{} {step:?}", NAMES[region]));
+        let plan = self.plan.steps.clone().into_iter().chain(heal).map(|item| (role(item.1), item));
+        let journal = self.journal.clone();
+        let take = async |(region, step)| {
             self.take(region, step).await;
-        }
+            Ok(())
+        };
+        // The promises collect the violations.
+        drop(driver::follow(&journal, plan, take).await);
         self.await_rejoin().await;
+        journal.note("all faults have ended; the remaining calls are the final checks");
         let healed = Instant::now();
         self.await_comparisons(|behind| behind + CLOCKS_APART < healed.elapsed()).await;
         for key in 0..KEYS {
             let copies = self.copies(key);
-            self.promises.converged(&self.plan, key, &copies);
             for region in regions.clone() {
                 self.call(region, Call::Get, key).await;
             }
+            self.promises.converged(&self.plan, key, &copies);
         }
         self.check_counts();
     }
@@ -106,8 +122,8 @@ impl World {
     async fn take(&mut self, region: usize, step: Step) {
         let (cluster, regions) = (self.clusters[region].clone(), self.clusters.len());
         let arm = |quirk: usize, how| hooks::arm(QUIRKS[quirk], NAMES[region], how);
+        self.show_fault(region, step);
         match step {
-            Step::Call(Call::Look(look), key) => self.look(region, look, key).await,
             Step::Call(call, key) => self.call(region, call, key).await,
             Step::Flush => self.flush(region).await,
             Step::Flood | Step::Purge => self.overfill(region, step).await,
@@ -140,86 +156,128 @@ impl World {
             }
             Step::Rejoin(node) => {
                 self.await_rejoin().await;
+                let journal = self.journal.clone();
+                journal.begin_fault(
+                    "rejoin",
+                    &format!("node {} leaves and joins again", region * self.plan.nodes + node),
+                );
                 self.rejoining = Some(tokio::spawn(async move {
                     cluster.change_members(None, Some(node)).await;
                     cluster.change_members(Some(node), None).await;
+                    journal.end_faults("rejoin");
                 }));
             }
             Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
         }
     }
 
-    /// Runs `work` on the next node of a region; `None` if all are down.
-    async fn at<T: Send + 'static, F>(
+    /// Begins and ends the faults of a step in the timeline, except cuts, which end line by line.
+    fn show_fault(&self, region: usize, step: Step) {
+        let (name, first) = (NAMES[region], region * self.plan.nodes);
+        let [lost, late, slow, nodes] =
+            [QUIRKS[0], QUIRKS[1], QUIRKS[2], "nodes"].map(|part| format!("{name} {part}"));
+        let (subject, what) = match step {
+            Step::LoseCopies(percent) => (lost, format!("loses {percent} % of the copies")),
+            Step::DelayCopies(millis) => (late, format!("copies take {millis} ms")),
+            Step::DelayAnswers(millis) => (slow, format!("comparisons take {millis} ms")),
+            Step::Kill(node) => (nodes, format!("node {} is killed", first + node)),
+            Step::Stop(node) => (nodes, format!("node {} is stopped", first + node)),
+            Step::Stall(node) => (nodes, format!("node {} stalls", first + node)),
+            Step::Wipe => (nodes, "all nodes are killed".to_owned()),
+            Step::Cut | Step::Mend => {
+                return [lost, late, slow].iter().for_each(|it| self.journal.end_faults(it));
+            }
+            Step::Start => return self.journal.end_faults(&nodes),
+            _ => return,
+        };
+        if matches!(step, Step::LoseCopies(_) | Step::DelayCopies(_) | Step::DelayAnswers(_)) {
+            // It takes the place of an earlier one.
+            self.journal.end_faults(&subject);
+        }
+        self.journal.begin_fault(&subject, &format!("{name}: {what}"));
+    }
+
+    /// The number of the next call. It chooses the node, so calls that shrinking has left out count too.
+    fn turn(&self) -> u64 {
+        self.calls + self.journal.steps.omitted_calls()
+    }
+
+    /// Makes a call on the next node of a region, and records it as `text`. Returns `None` if it fails, or all nodes are down.
+    async fn at<F>(
         &mut self,
         region: usize,
+        key: Option<String>,
+        writes: bool,
+        text: &str,
         work: impl FnOnce(Arc<Coordinator>) -> F,
-    ) -> Option<T>
+    ) -> Option<Reply>
     where
-        F: Future<Output = Option<T>> + Send + 'static,
+        F: Future<Output = Sent> + Send + 'static,
     {
         let up = self.clusters[region].up();
-        let (machine, node) = self.clusters[region].machine(up[(self.calls as usize).checked_rem(up.len())?]);
-        let answer =
-            Handle::current().get_node(machine)?.spawn(work(node?.coordinator())).await.ok().flatten();
+        let via = up[(self.turn() as usize).checked_rem(up.len())?];
+        let (machine, node) = self.clusters[region].machine(via);
+        let text = format!("region {region} via node {}: {text}", region * self.plan.nodes + via);
+        let request = Request { row: NAMES[region].to_owned(), from: self.journal.now(), key, writes, text };
+        let sent = Handle::current().get_node(machine)?.spawn(work(node?.coordinator())).await.ok()?;
         self.calls += 1;
-        self.answered += u64::from(answer.is_some());
-        answer
+        self.answered += u64::from(sent.is_ok());
+        let now = self.journal.now();
+        self.journal.record(match &sent {
+            Ok(Reply { text, tag, .. }) => timeline::Entry {
+                values: Vec::from_iter(tag.map(Tag::to_bits)),
+                ..request.answered(now, text, Fate::Done)
+            },
+            Err(error) => request.answered(now, &error.to_string(), calls::fate(error)),
+        });
+        sent.ok()
     }
 
     async fn call(&mut self, region: usize, call: Call, key: usize) {
-        let (number, name) = (self.calls, key_of(&key.to_string()));
-        let reply = self.at(region, |node| send(node, call, name, number)).await;
-        self.journal.trace(&format!(
-            "{:?}",
-            reply.as_ref().map(|it| (it.outcome.tag, it.outcome.revision, it.value.is_some()))
-        ));
-        let tag =
-            reply.as_ref().and_then(|reply| reply.outcome.tag).filter(|_| !matches!(call, Call::Expire(_)));
+        let (number, name) = (self.turn(), key_of(&key.to_string()));
+        let value = if matches!(call, Call::Set | Call::SetEverywhere) {
+            format!(" \"{number}\"")
+        } else {
+            String::new()
+        };
+        let (text, writes) =
+            (format!("{call:?} {}{value}", label(key)), !matches!(call, Call::Get | Call::Look(_)));
+        let send = |node| calls::send(node, call, name.clone(), number.to_string().into());
+        let reply = self.at(region, Some(label(key)), writes, &text, send).await;
         match call {
             Call::Get => {
-                reply.iter().for_each(|it| self.promises.read(region, key, it.value.as_ref(), &it.outcome))
+                if let Some(found) = reply.and_then(|reply| reply.found) {
+                    self.promises.read(region, key, found.value.as_ref(), &found.outcome);
+                }
             }
-            _ => self.promises.wrote(number, region, self.clusters.len(), (call, key), tag),
+            Call::Look(_) => {
+                let nodes = self.nodes().into_iter().filter(|(other, _)| *other == region);
+                let held = nodes.flat_map(|(_, node)| node.dump()).filter(|(other, _)| *other == name);
+                self.promises.looked(region, key, held.map(|(_, entry)| entry));
+            }
+            _ => {
+                let tag = reply.and_then(|reply| reply.tag).filter(|_| !matches!(call, Call::Expire(_)));
+                self.promises.wrote(number, region, self.clusters.len(), (call, key), tag);
+            }
         }
     }
 
-    async fn look(&mut self, region: usize, look: Look, key: usize) {
-        let name = key_of(&key.to_string());
-        self.at(region, |node| run_program(node, look, name.clone())).await;
-        let nodes = self.nodes().into_iter().filter(|(other, _)| *other == region);
-        let held = nodes.flat_map(|(_, node)| node.dump()).filter(|(other, _)| *other == name);
-        self.promises.looked(region, key, held.map(|(_, entry)| entry));
-    }
-
     async fn flush(&mut self, region: usize) {
-        let (number, regions) = (self.calls, self.clusters.len());
-        let flush = |node: Arc<Coordinator>| async move {
-            Some(
-                node.operations()
-                    .keyspaces
-                    .flush(&Default::default(), false, &RequestOptions::default())
-                    .await
-                    .ok()?
-                    .tag,
-            )
-        };
-        let tag: Option<Tag> = self.at(region, flush).await;
+        let (number, regions) = (self.turn(), self.clusters.len());
+        let tag = self.at(region, None, true, "Flush", calls::flush).await.and_then(|reply| reply.tag);
         (0..KEYS).for_each(|key| self.promises.wrote(number, region, regions, (Call::Delete, key), tag));
     }
 
     async fn overfill(&mut self, region: usize, step: Step) {
         self.promises.has_forgotten |= step == Step::Purge;
         for number in 0..40 {
-            let write = |node: Arc<Coordinator>| async move {
-                let options = at_level(Consistency::Quorum);
-                if step == Step::Purge {
-                    return node.delete(key_of(&format!("{number:1000}")), &options).await.ok().map(drop);
-                }
-                let (key, value) = (key_of(&format!("filler {number}")), Value::new(vec![0; 16 << 10]).ok()?);
-                node.set(key, value, Expiry::Never, &options).await.ok().map(drop)
+            let (call, key) = match step {
+                Step::Purge => (Call::Delete, key_of(&format!("{number:1000}"))),
+                _ => (Call::Set, key_of(&format!("filler {number}"))),
             };
-            self.at(region, write).await;
+            let send = |node| calls::send(node, call, key, vec![0; 16 << 10]);
+            self.at(region, Some("fillers".to_owned()), true, &format!("{call:?} filler {number}"), send)
+                .await;
             self.promises.writes += 1;
         }
         // Unsettled tombstones stay beyond their room. Those that only another region needs do not.
@@ -238,6 +296,12 @@ impl World {
     }
 
     fn set_line(&self, from: usize, to: usize, is_cut: bool) {
+        let fault = format!("no packet gets from {} to {}", NAMES[from], NAMES[to]);
+        if is_cut {
+            self.journal.begin_fault(&fault, &fault)
+        } else {
+            self.journal.end_faults(&fault)
+        }
         let machines =
             |region: usize| (0..self.plan.nodes).map(move |node| self.clusters[region].machine(node).0);
         for (from, to) in machines(from).flat_map(|from| machines(to).map(move |to| (from, to))) {
@@ -296,64 +360,9 @@ impl World {
             self.promises
                 .object("a write crosses once", format!("{copies} copies where {needed} are needed"));
         }
-        if 4 * self.answered < 3 * self.calls {
+        if 4 * (self.calls - self.answered) > self.turn() {
             self.promises
                 .object("service", format!("{} of {} calls were answered", self.answered, self.calls));
         }
     }
-
-    fn report(self, options: Options) -> Outcome {
-        let mut outcome = Outcome::judged(options, &self.journal, self.promises.violations);
-        (outcome.report.operations, outcome.report.checked) = (self.calls, promises::COUNT);
-        outcome
-    }
-}
-
-/// `None` if the call failed, and for an atomic operation, which tells no version.
-async fn send(node: Arc<Coordinator>, call: Call, key: Key, number: u64) -> Option<GetReply> {
-    let options =
-        at_level(if call == Call::SetEverywhere { Consistency::EachQuorum } else { Consistency::Quorum });
-    let outcome = match call {
-        Call::Get => return node.get(key, &options).await.ok(),
-        Call::Set | Call::SetEverywhere => {
-            node.set(key, Value::new(number.to_string()).ok()?, Expiry::Never, &options).await.ok()?.outcome
-        }
-        Call::Delete => node.delete(key, &options).await.ok()?.outcome,
-        Call::Expire(millis) => {
-            node.expire(key, Expiry::After(Duration::from_millis(millis)), &options).await.ok()?.outcome
-        }
-        Call::Append => {
-            _ = node.perform(Arc::new(Program::on(key, "APPEND", ["+".into()])), None, &options).await;
-            return None;
-        }
-        Call::Look(_) => return None,
-    };
-    Some(GetReply { value: None, outcome })
-}
-
-/// `None` if the call failed.
-async fn run_program(node: Arc<Coordinator>, look: Look, key: Key) -> Option<()> {
-    let line = match look {
-        Look::Transaction => "SHOAL.EXEC 0 2 GET key 2 TTL key",
-        Look::Watch => "SHOAL.WATCH key",
-        Look::Query => "STRLEN key",
-        Look::FailedDeletion => "DELIFEQ key never",
-        Look::FailedPop => "LPOP key",
-    };
-    let (keys, arguments) = (vec![NamedKey { name: "key".into(), key }], line.split(' ').map(Into::into));
-    let (program, options) =
-        (Arc::new(Program { keys, arguments: arguments.collect() }), at_level(Consistency::Quorum));
-    match look {
-        Look::Query => node.query(program, &options).await.ok().map(drop),
-        _ => node.perform(program, None, &options).await.ok().map(drop),
-    }
-}
-
-fn at_level(level: Consistency) -> RequestOptions {
-    RequestOptions { consistency: Some(level), ..RequestOptions::default() }
-}
-
-/// Keys that differ in one digit would share a vnode, so a hash comes first.
-fn key_of(name: &str) -> Key {
-    Key::new(format!("{:x} {name}", xxhash_rust::xxh3::xxh3_64(name.as_bytes()))).expect("is short")
 }

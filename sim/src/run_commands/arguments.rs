@@ -54,14 +54,23 @@ pub(super) enum Subcommands {
     Replay {
         #[command(flatten)]
         which: Which,
+        /// Take only these steps, as `shrink` prints them.
+        #[arg(long)]
+        steps: Option<String>,
         /// Write the run as a page to look at.
         #[arg(long)]
         timeline: Option<PathBuf>,
     },
-    /// Make a failing seed smaller, and print the command that repeats the smallest run found.
+    /// Leave out calls and faults of a failing seed, and print the command that repeats the smallest run found.
     Shrink {
         #[command(flatten)]
         which: Which,
+        /// Make at most so many runs.
+        #[arg(long, default_value_t = Seed::SHRINK_RUNS)]
+        runs: u32,
+        /// Write the timeline of the smallest run here, instead of into the target folder.
+        #[arg(long)]
+        timeline: Option<PathBuf>,
     },
     /// Run scripts with several seeds, without deliberate bugs and with each that they are to catch.
     Scripts {

@@ -2,7 +2,6 @@
 
 mod arguments;
 mod mutants;
-mod single;
 
 use arguments::{Arguments, Manner, Subcommands};
 use clap::Parser;
@@ -26,8 +25,16 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
             let batch = soak(&simulation, Duration::from_secs(60 * minutes), first, &manner)?;
             show(&batch, json)?
         }
-        Subcommands::Replay { which, timeline } => single::replay(&simulation, &which.seed()?, timeline)?,
-        Subcommands::Shrink { which } => single::shrunk(&simulation, &which.seed()?)?,
+        Subcommands::Replay { which, steps, timeline } => {
+            which.seed()?.command_with(&simulation, steps.as_deref(), timeline.as_deref()).status()?.success()
+        }
+        Subcommands::Shrink { which, runs, timeline } => {
+            let bar = bar(runs as usize, "runs");
+            let shrunk = which.seed()?.shrink(&simulation, runs, timeline.as_deref(), || bar.inc(1));
+            bar.finish_and_clear();
+            println!("{}", shrunk?);
+            true
+        }
         Subcommands::Scripts { seeds, jobs, only } => mutants::try_scripts(&simulation, jobs, seeds, &only),
         Subcommands::Mutants { jobs, profile, only } => mutants::catch_all(&simulation, jobs, profile, &only),
         Subcommands::Gossip { words } => simulation.gossip_command(words).status()?.success(),

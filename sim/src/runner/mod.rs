@@ -6,6 +6,7 @@ mod mutants;
 mod process;
 mod scenario;
 mod shrink;
+mod shrinking;
 mod summary;
 mod totals;
 

@@ -138,7 +138,7 @@ impl Simulation {
 }
 
 /// Runs a command to its end, or until it counts as hung. Returns what it printed and what it logged.
-fn observe(mut command: Command) -> anyhow::Result<(ExitStatus, String, String)> {
+pub(super) fn observe(mut command: Command) -> anyhow::Result<(ExitStatus, String, String)> {
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).stdin(Stdio::null());
     let mut child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
     let (output, log) = (child.stdout.take(), child.stderr.take());
@@ -160,6 +160,7 @@ impl fmt::Display for Failure {
         writeln!(f, "  options: {options}")?;
         let replay = seed.replay_command();
         writeln!(f, "  replay:  {replay}")?;
+        writeln!(f, "  shrink:  {}", replay.replacen(" replay ", " shrink ", 1))?;
         write!(f, "  picture: {replay} --timeline seed-{}.html", seed.seed)
     }
 }

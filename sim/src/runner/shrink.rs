@@ -1,4 +1,4 @@
-//! Makes a failing run smaller for as long as it keeps failing.
+//! Shrinks the options of a run. Only programs that were written against 0.1.2 call this: `cargo sim shrink` leaves out single steps.
 
 use crate::{
     fault::FaultKind,

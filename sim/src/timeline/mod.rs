@@ -1,53 +1,50 @@
 //! Pure: one run as a page: who called when, what was broken meanwhile, how the nodes were, and what went wrong.
 //!
-//! `chart` draws, this file tells. The page is a single file that needs nothing else.
+//! `entry` is what it shows, `suspects` chooses the calls at which it opens, and `chart` draws. The page needs no other file.
 
 mod chart;
+mod entry;
+mod suspects;
+
+pub(crate) use entry::{Entry, Fate, Kind, shown};
 
 use crate::{
-    evidence::Evidence,
+    evidence::{Change, Evidence},
     features::label,
-    history::{Operation, SimTime},
+    history::SimTime,
     invariants::Violation,
     report::Report,
 };
 use std::fmt::{self, Write};
+use suspects::Suspects;
 
 /// Violations that are told beside the first; they are most often of the same cause.
 const SHOWN: usize = 5;
 
-/// Something that a test has done or logged, or that a fault has done meanwhile.
-#[derive(Debug, Clone)]
-pub(crate) struct Note {
-    pub(crate) at: SimTime,
-    pub(crate) text: String,
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.at, self.text)
-    }
-}
-
-/// The page of a run. `replay` is the command that repeats it.
+/// The page of a run of which only the evidence is known. `replay` is the command that repeats it.
 #[must_use]
 pub fn page(report: &Report, evidence: &Evidence, replay: &str) -> String {
-    page_with_notes(report, evidence, &[], replay)
+    let calls = evidence.history.operations.iter().map(|call| Entry::of(call, call.to_string()));
+    let faults = evidence.incidents.iter().map(|it| {
+        Entry::fault(it.from, it.to, &format!("{} of nodes {:?}, with its aftermath", it.kind, it.nodes))
+    });
+    page_of(report, calls.chain(faults).collect(), &evidence.changes, replay)
 }
 
-/// The same of a test.
-pub(crate) fn page_with_notes(report: &Report, evidence: &Evidence, notes: &[Note], replay: &str) -> String {
+/// The page of a run with these entries, in which the health of nodes has had these changes.
+pub(crate) fn page_of(report: &Report, mut entries: Vec<Entry>, changes: &[Change], replay: &str) -> String {
+    entries.sort_by_key(|entry| entry.from);
     let mut page = String::new();
     // Writing to a string cannot fail.
-    _ = write_page(&mut page, report, evidence, notes, replay);
+    _ = write_page(&mut page, report, &entries, changes, replay);
     page
 }
 
 fn write_page(
     to: &mut String,
     report: &Report,
-    evidence: &Evidence,
-    notes: &[Note],
+    entries: &[Entry],
+    changes: &[Change],
     replay: &str,
 ) -> fmt::Result {
     let options = &report.options;
@@ -63,34 +60,37 @@ fn write_page(
         count => format!("{count} broken promises"),
     };
     writeln!(to, "<h1>Seed {seed}: {verdict}</h1>")?;
+    let calls = entries.iter().filter(|entry| entry.is_call()).count();
     writeln!(
         to,
-        "<p class=\"dim\">{} nodes, {} owners per key, {} clients, {} operations, {} s of simulated time{}. Repeat it: <code>{}</code></p>",
-        options.nodes,
-        options.replicas,
-        options.clients,
-        report.operations,
-        report.simulated_ms / 1_000,
-        report.mutant.iter().map(|name| format!(", with the deliberate bug {name}")).collect::<String>(),
-        escaped(replay),
+        "<p class=\"dim\">Calls: {calls}{}. Faults: {}. Simulated time: {:.1} s.{} Repeat it: <code>{}</code></p>",
+        if report.operations > calls as u64 {
+            format!(", the last of {}", report.operations)
+        } else {
+            String::new()
+        },
+        entries.iter().filter(|entry| entry.kind == Kind::Fault).count(),
+        report.simulated_ms as f64 / 1_000.0,
+        report.mutant.iter().map(|name| format!(" Deliberate bug: {}.", escaped(name))).collect::<String>(),
+        escaped(replay)
     )?;
-    let suspects = Suspects::of(report);
-    if let Some(violation) = suspects.0 {
-        write_violation(to, violation, true)?;
+    let foremost = Violation::foremost(&report.violations);
+    let suspects = foremost.map(|violation| Suspects::of(violation, entries)).unwrap_or_default();
+    foremost.map_or(Ok(()), |violation| write_violation(to, violation))?;
+    if !suspects.calls.is_empty() {
+        let lines = Vec::from_iter(suspects.calls.iter().map(|call| escaped(&call.line()))).join("\n");
+        writeln!(to, "<h2>{}</h2>\n<pre><mark>{lines}</mark></pre>", suspects.heading)?;
     }
-    to.push_str(LEGEND);
-    chart::write(to, evidence, notes, &suspects)?;
-    if !notes.is_empty() {
-        let lines = Vec::from_iter(notes.iter().map(ToString::to_string)).join("\n");
-        writeln!(to, "<h2>The test's calls and log</h2>\n<pre>{}</pre>", escaped(&lines))?;
-    }
-    let others: Vec<&Violation> =
-        report.violations.iter().filter(|violation| suspects.0 != Some(violation)).collect();
+    to.push_str(CONTROLS);
+    let end = entries.iter().map(|entry| entry.to).fold(SimTime(report.simulated_ms * 1_000), SimTime::max);
+    chart::write(to, entries, changes, &suspects, foremost.and_then(|it| it.at).map(SimTime), end)?;
+    write_log(to, entries, &suspects)?;
+    let others = Vec::from_iter(report.violations.iter().filter(|violation| foremost != Some(violation)));
     if !others.is_empty() {
         writeln!(to, "<h2>What else was broken, perhaps by the same cause</h2>")?;
     }
     for violation in others.iter().take(SHOWN) {
-        write_violation(to, violation, false)?;
+        write_violation(to, violation)?;
     }
     if others.len() > SHOWN {
         writeln!(to, "<p class=\"dim\">and {} more</p>", others.len() - SHOWN)?;
@@ -99,57 +99,30 @@ fn write_page(
     write!(to, "<script>\n{}</script></body></html>\n", include_str!("page.js"))
 }
 
-const LEGEND: &str = "<h2>Timeline</h2>\n<p class=\"legend\"><span><i style=\"background:var(--read)\"></i>read</span>\
-<span><i style=\"background:var(--write)\"></i>write</span><span><i style=\"background:var(--delete)\"></i>delete</span>\
-<span><i style=\"background:var(--touch)\"></i>change of expiry</span>\
-<span><i style=\"background:var(--flush)\"></i>flush</span><span><i style=\"background:var(--failed)\"></i>pale: it failed\
-</span><span><i style=\"background:var(--fault)\"></i>fault</span><span><i style=\"background:var(--down)\"></i>down</span>\
-<span><i style=\"background:var(--rebuilding)\"></i>rebuilding</span><span><i style=\"background:var(--ready)\"></i>ready\
-</span><span><i style=\"border:2px solid var(--wrong)\"></i>named by the first violation (thin: on its key)</span></p>\n\
-<p class=\"dim\">Point at anything to be told what it is; click an operation to see those on its key alone.</p>\n";
+const CONTROLS: &str = r#"<h2>Timeline</h2>
+<p class="legend"><span class="read">read</span><span class="write">write</span><span class="doubt">may have taken effect</span>
+<span class="failed">failed without effect</span><span class="fault">fault</span>
+<button id="in">Zoom in</button> <button id="out">Zoom out</button> <button id="all">Whole run</button> <button id="failure">Failure</button>
+<select id="keys" aria-label="Key"><option value="">All keys</option></select></p>
+"#;
 
-fn write_violation(to: &mut String, violation: &Violation, open: bool) -> fmt::Result {
-    let key = violation.key.iter().map(|key| format!(" on {}", escaped(key))).collect::<String>();
-    writeln!(to, "<div class=\"violation\"><p><b>{}</b>{key}</p>", escaped(&violation.invariant))?;
-    writeln!(to, "<pre>{}</pre>", escaped(&violation.what))?;
-    if !violation.timeline.is_empty() {
-        let open = if open { " open" } else { "" };
-        writeln!(to, "<details{open}><summary>What happened until then</summary><pre>")?;
-        for line in &violation.timeline {
-            let (line, is_named) = (escaped(line), violation.what.contains(line.as_str()));
-            if is_named { writeln!(to, "<mark>{line}</mark>")? } else { writeln!(to, "{line}")? }
-        }
-        writeln!(to, "</pre></details>")?;
+fn write_violation(to: &mut String, violation: &Violation) -> fmt::Result {
+    let (name, what) = (escaped(&violation.invariant), escaped(&violation.what));
+    writeln!(to, "<div class=\"violation\"><pre><b>{name}:</b> {what}</pre></div>")
+}
+
+fn write_log(page: &mut String, entries: &[Entry], suspects: &Suspects<'_>) -> fmt::Result {
+    page.push_str("<div id=\"log\">");
+    for entry @ Entry { from, to, row, .. } in entries {
+        let (attributes, line) =
+            (suspects.attributes(entry), escaped(&format!("{row:<10} {}", entry.line())));
+        write!(page, "<div {attributes} style=\"--from:{from};--to:{to}\">{line}</div>")?;
     }
-    writeln!(to, "</div>")
+    writeln!(page, "</div>")
 }
 
 fn settings(report: &Report) -> String {
     serde_json::to_string_pretty(&report.options).unwrap_or_default()
-}
-
-/// What the first violation points at.
-struct Suspects<'a>(Option<&'a Violation>);
-
-impl<'a> Suspects<'a> {
-    fn of(report: &'a Report) -> Self {
-        // One that concerns a key tells more.
-        let on_a_key = report.violations.iter().find(|violation| violation.key.is_some());
-        Self(on_a_key.or(report.violations.first()))
-    }
-
-    /// Microseconds of simulated time.
-    fn moment(&self) -> Option<u64> {
-        self.0?.at
-    }
-
-    fn names(&self, operation: &Operation) -> bool {
-        self.0.is_some_and(|violation| violation.what.contains(&operation.to_string()))
-    }
-
-    fn concerns(&self, operation: &Operation) -> bool {
-        self.0.is_some_and(|violation| violation.key.as_deref() == Some(operation.key.to_string().as_str()))
-    }
 }
 
 fn escaped(text: &str) -> String {
@@ -160,9 +133,9 @@ fn escaped(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::{
-        evidence::{Change, Health, Incident},
+        evidence::{Health, Incident},
         fault::FaultKind,
-        history::SimTime,
+        history::Operation,
         invariants::{check_all, testing::*},
         options::{Options, Profile},
     };
@@ -184,7 +157,11 @@ mod tests {
         for part in ["Seed 7", "freshness", "<mark>", "class=\"moment\"", "pause", "replay &lt;7&gt;"] {
             assert!(page.contains(part), "{part}");
         }
-        assert_eq!(page.matches(" named\"").count(), 2, "the write and the read that missed it");
+        assert_eq!(
+            page.matches(" named\"").count(),
+            4,
+            "the write and the read that missed it, in the chart and in the log"
+        );
     }
 
     #[test]

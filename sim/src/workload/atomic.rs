@@ -71,13 +71,14 @@ impl Client {
     /// Sends pipelines until the calls of the run are used up. Each counts as one call.
     pub(super) async fn send_pipelines(&mut self) {
         let mut contact = None;
-        while self.world.take_call() {
-            self.think().await;
-            let node = contact.unwrap_or_else(|| self.choose_node());
-            let World { options, journal, hearsay, .. } = &self.world;
+        for turn in 0.. {
+            if !self.world.take_call(self.number) {
+                return;
+            }
+            let Some((node, time)) = self.begin_turn(turn, contact).await else { continue };
+            let World { options, hearsay, .. } = &self.world;
             let hearsay = hearsay.as_ref().expect("only runs with atomic operations have pipelines");
-            let pipeline =
-                Pipeline::draw(options, &hearsay.lock(), self.sequence, journal.elapsed(), &mut self.rng);
+            let pipeline = Pipeline::draw(options, &hearsay.lock(), self.sequence, time, &mut self.rng);
             let stays =
                 self.send_pipeline(node, pipeline).await && !self.rng.random_ratio(WANDER_PERCENT, 100);
             contact = stays.then_some(node);

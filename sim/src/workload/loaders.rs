@@ -110,7 +110,7 @@ impl Loaders {
     }
 
     fn note(&self, event: Event) {
-        self.world.journal.trace(&format!("{event:?}"));
+        self.world.journal.note(&format!("{event:?}"));
         self.rows.lock().events.push(event);
     }
 }

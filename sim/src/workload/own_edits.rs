@@ -4,9 +4,9 @@
 
 use super::{
     World, machine,
-    resp::{Connections, Endpoint, Timeout},
+    resp::{Connections, Endpoint, Timeout, entry},
 };
-use crate::{cluster::set_weather, fault::Weather};
+use crate::{cluster::set_weather, fault::Weather, timeline::Entry};
 use futures::future::join_all;
 use shoal_proto::types::{Key, Output};
 use std::time::Duration;
@@ -57,14 +57,23 @@ async fn read_back(world: World, node: usize) -> Vec<String> {
     for (other, counter) in pairs.clone().chain(pairs) {
         // The first key has a message leave for an owner that the counter may have, too.
         let lines = [format!("INCR {counter}"), format!("MGET {other} {counter}")];
+        let from = world.journal.now();
         let replies = connections
             .pipeline(endpoint.clone(), &lines, Timeout::Total(world.options.request_timeout))
             .await;
+        let calls = [0, 1].map(|index| Entry {
+            key: Some(counter.clone()),
+            ..entry(node, &lines[index], from..world.journal.now(), &replies[index])
+        });
         if let [Ok(Output::Integer(count)), Ok(Output::Array(values))] = &replies[..]
             && values.last() != Some(&Output::Bulk(count.to_string().into()))
         {
-            missed.push(format!("through node {node}, {lines:?} has the replies {replies:?}"));
+            missed.push(format!(
+                "a read misses the increment before it\n  {}\n  {}",
+                calls[0].text, calls[1].text
+            ));
         }
+        calls.into_iter().for_each(|call| world.journal.record(call));
     }
     missed
 }

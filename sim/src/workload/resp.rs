@@ -8,11 +8,16 @@
 //! - **at the default level:** Edits are linearizable. A read finds only what an earlier command has stored under its key, and
 //!   the owners converge.
 
+use crate::{
+    history::SimTime,
+    journal::Request,
+    timeline::{Entry, Fate, shown},
+};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::Output;
-use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, ops::Range, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -59,6 +64,35 @@ pub(crate) struct Failure {
     /// The command may have taken effect, or may yet.
     pub(crate) maybe: bool,
     pub(crate) error: String,
+}
+
+/// What became of a command.
+pub(crate) fn fate(reply: &Result<Output, Failure>) -> Fate {
+    reply.as_ref().map_or_else(|failure| Fate::of_failure(failure.maybe), |_| Fate::Done)
+}
+
+/// A command through the node `via`, as the timeline shows it. Its first argument counts as its key.
+pub(crate) fn entry(via: usize, line: &str, time: Range<SimTime>, reply: &Result<Output, Failure>) -> Entry {
+    const READS: [&str; 6] = ["GET", "MGET", "LRANGE", "SMEMBERS", "HKEYS", "XRANGE"];
+    // Only padding makes a word so long.
+    let short = |word: &str| match word.get(..40) {
+        Some(head) => format!("{}...", head.trim_end_matches('.')),
+        None => word.to_owned(),
+    };
+    let words = Vec::from_iter(line.split(' ').map(short));
+    let (key, writes) = (words.get(1).cloned(), !words.iter().any(|word| READS.contains(&word.as_str())));
+    let request = Request {
+        row: format!("via node {via}"),
+        from: time.start,
+        key,
+        writes,
+        text: format!("node {via}: {}", words.join(" ")),
+    };
+    request.answered(
+        time.end,
+        &reply.as_ref().map_or_else(|failure| failure.error.clone(), shown),
+        fate(reply),
+    )
 }
 
 /// The connections of one client.

@@ -1,11 +1,12 @@
 //! What clients do in a run with operations on several keys.
 
 use super::{
-    World, machine,
+    World, actor, machine,
     resp::{Connections, Endpoint, is_in_doubt},
 };
 use crate::{
     cluster::Cluster,
+    timeline::{Entry, Kind},
     transfers::{Call, Habits, Record},
 };
 use madsim::task::JoinHandle;
@@ -38,9 +39,12 @@ pub(crate) fn start(world: &World, ledger: &Arc<Ledger>) -> Vec<JoinHandle<()>> 
         machine(client).spawn(async move {
             let mut rng = world.options.stream(&format!("client {client}"));
             let redis = Connections::default();
-            while ledger.begun.load(Ordering::Relaxed) < world.options.operations.into() {
+            while world.take_call(client) {
                 sleep(world.options.think.mul_f64(rng.random_range(0.0..2.0))).await;
                 let (via, call) = (rng.random_range(0..world.cluster.size()), ledger.habits.draw(&mut rng));
+                if !world.journal.steps.call(&actor(client), None).await {
+                    continue;
+                }
                 ledger.call(&world, &redis, via, call).await;
                 if call == Call::Audit {
                     ledger.audit_abroad(&world, &redis, via).await;
@@ -91,13 +95,22 @@ impl Ledger {
         let (number, start) = (self.begun.fetch_add(1, Ordering::Relaxed) + 1, world.journal.now());
         let (address, lines) = (world.cluster.resp_address(via), self.habits.lines(number, call));
         let answer = redis.call(Endpoint::new(address), &lines, 2 * world.options.request_timeout).await;
-        world.journal.trace(&format!("{number}: {call:?} -> {answer:?}"));
+        if let Err(failure) = &answer {
+            world.journal.note(&format!("call {number}: {}", failure.error));
+        }
         let answer = answer
             .map_err(|failure| failure.maybe)
             .and_then(|output| error_in(&output).map(is_in_doubt).map_or(Ok(output), Err));
         let is_answered = answer.is_ok();
         let record = Record { number, call, start, end: world.journal.now(), answer };
-        world.journal.operation(record.outline(via));
+        let outline = record.outline(via);
+        let kind = if matches!(call, Call::Audit | Call::Balances | Call::Read(_)) {
+            Kind::Read
+        } else {
+            Kind::Write
+        };
+        let entry = Entry { kind, row: format!("via node {via}"), ..Entry::of(&outline, record.line()) };
+        world.journal.operation(outline, entry);
         self.records.lock().push(record);
         is_answered
     }

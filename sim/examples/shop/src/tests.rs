@@ -24,12 +24,19 @@ async fn shops<const N: usize>(cluster: &SimCluster, level: Consistency) -> [Sho
 /// Once one server has changed the price, no other shows the old one.
 async fn change_prices(cluster: SimCluster, level: Consistency) -> Result<(), Box<dyn Error>> {
     let [office, storefront] = shops(&cluster, level).await;
-    for price in 1..=10 {
-        office.set_price(price).await.map_err(|error| error.to_string())?;
+    let mut price = 0;
+    for new in 1..=10 {
+        // Shrinking may leave out each step.
+        if cluster.step("change").await {
+            office.set_price(new).await.map_err(|error| error.to_string())?;
+            price = new;
+        }
         // A price that is read again and again gets into the cache.
         for _ in 0..4 {
-            let shown = storefront.price().await.map_err(|error| error.to_string())?;
-            assert_eq!(shown, price, "a stale price");
+            if cluster.step("read").await {
+                let shown = storefront.price().await.map_err(|error| error.to_string())?;
+                assert_eq!(shown, price, "a stale price");
+            }
             cluster.sleep(THINK).await;
         }
     }

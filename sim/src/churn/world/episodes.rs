@@ -58,8 +58,16 @@ impl<'a> Stage<'a> {
         }
     }
 
+    /// Has the episode of this number draw the same, whether or not an earlier one was left out.
+    pub(super) fn begin_episode(&mut self, number: usize) {
+        self.clients.begin_episode(number);
+        if number > 1 {
+            self.rng = self.world.plan.options.stream(&format!("episode {number}"));
+        }
+    }
+
     pub(super) async fn play(&mut self, episode: Episode) {
-        self.world.journal.trace(&format!("step: {episode:?}"));
+        self.world.journal.note(&format!("episode: {episode:?}"));
         self.clients.populate().await;
         match episode {
             Episode::Change => self.change().await,
@@ -149,7 +157,7 @@ impl<'a> Stage<'a> {
             })
         }));
         _ = timeout(PATIENCE, select_all(reached)).await;
-        self.world.journal.trace(&format!("step: phase {}", phase.number()));
+        self.world.journal.note(&format!("the change is in phase {}", phase.number()));
         let longest = pick(&mut self.rng, &[0, 0, 0, 5, 30, 300]);
         if longest > 0 {
             self.wait(0..longest).await;

@@ -93,6 +93,10 @@ impl World {
         self.ours().into_iter().filter(|machine| self.cluster.machine(*machine).1.is_some()).collect()
     }
 
+    pub(in crate::churn) fn is_stranger(&self, machine: usize) -> bool {
+        self.tenants.lock().get(&machine).is_some_and(|tenant| tenant.is_stranger)
+    }
+
     /// Starts a node under the addresses of this machine.
     pub(super) fn start(&self, machine: usize, mut tenant: Tenant) {
         let NodeConfig { listen, advertise, .. } = node_config(machine, &self.plan.options);
@@ -100,7 +104,8 @@ impl World {
         if tenant.role == Role::Leaver {
             tenant.role = if tenant.joins() { Role::Member } else { Role::Any };
         }
-        self.journal.trace(&format!("step: machine {machine} starts {} as {:?}", tenant.id(), tenant.role));
+        self.journal.note(&format!("machine {machine} starts {} as {:?}", tenant.id(), tenant.role));
+        self.journal.end_faults(self.cluster.name(machine));
         self.cluster.install(machine, tenant.installation.clone());
         self.tenants.lock().insert(machine, tenant);
         self.cluster.apply(Step::Start(machine));
@@ -108,7 +113,7 @@ impl World {
 
     /// Ends a node at once. It is gone for good, unless it is started again.
     pub(super) fn switch_off(&self, machine: usize) -> Option<Tenant> {
-        self.journal.trace(&format!("step: machine {machine} is off"));
+        self.journal.begin_fault(self.cluster.name(machine), &format!("machine {machine} is off"));
         self.cluster.apply(Step::Kill(machine));
         self.cluster.take_exit(machine);
         let mut tenant = self.tenants.lock().remove(&machine)?;
@@ -126,14 +131,14 @@ impl World {
 
     /// Stops a node in order, with a snapshot.
     pub(super) async fn stop(&self, machine: usize) -> Tenant {
-        self.journal.trace(&format!("step: machine {machine} stops"));
+        self.journal.note(&format!("machine {machine} stops"));
         self.cluster.stop(machine).await;
         self.switch_off(machine).expect("it was there")
     }
 
     /// Tells a node to leave. It is switched off when it has.
     pub(super) fn tell_to_leave(&self, machine: usize) {
-        self.journal.trace(&format!("step: machine {machine} leaves"));
+        self.journal.note(&format!("machine {machine} leaves"));
         self.tenants.lock().entry(machine).and_modify(|it| it.role = Role::Leaver);
         let (host, Some(node)) = self.cluster.machine(machine) else { return };
         let coordinator = node.coordinator();
@@ -155,19 +160,19 @@ impl World {
 
     /// Cuts these machines off from all others.
     pub(super) fn cut_off(&self, side: &[usize]) {
-        self.journal.trace(&format!("step: machines {side:?} are cut off"));
+        self.journal.begin_fault("cut", &format!("machines {side:?} are cut off"));
         self.fall_silent(side);
         self.on_links(side, |from, to| Step::Cut { from, to });
     }
 
     pub(super) fn reconnect(&self, side: &[usize]) {
-        self.journal.trace(&format!("step: machines {side:?} are back"));
+        self.journal.end_faults("cut");
         self.on_links(side, |from, to| Step::Mend { from, to });
     }
 
     /// Freezes these nodes, which the others cannot tell from a cut.
     pub(super) fn freeze(&self, side: &[usize]) {
-        self.journal.trace(&format!("step: machines {side:?} freeze"));
+        self.journal.begin_fault("freeze", &format!("machines {side:?} freeze"));
         self.fall_silent(side);
         for machine in side {
             self.tenants.lock().entry(*machine).and_modify(|it| it.is_frozen = true);
@@ -176,7 +181,7 @@ impl World {
     }
 
     pub(super) fn thaw(&self, side: &[usize]) {
-        self.journal.trace(&format!("step: machines {side:?} thaw"));
+        self.journal.end_faults("freeze");
         for machine in side {
             self.tenants.lock().entry(*machine).and_modify(|it| it.is_frozen = false);
             self.cluster.apply(Step::Resume(*machine));
@@ -194,7 +199,7 @@ impl World {
 
     /// Nobody can dial the node of this name, although it gossips and dials the others.
     pub(super) fn block_port(&self, node: &NodeId) {
-        self.journal.trace(&format!("step: {node} takes no connections"));
+        self.journal.begin_fault(node.as_str(), &format!("{node} takes no connections"));
         hooks::arm(UNREACHABLE, node.as_str(), Quirk::Percent(100));
         let machine = self.ours().into_iter().find(|machine| self.tenant(*machine).id() == *node);
         if let Some(machine) = machine {
@@ -205,7 +210,7 @@ impl World {
     }
 
     pub(super) fn open_port(&self, node: &NodeId) {
-        self.journal.trace(&format!("step: {node} takes connections"));
+        self.journal.end_faults(node.as_str());
         hooks::disarm(UNREACHABLE, node.as_str());
     }
 

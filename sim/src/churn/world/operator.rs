@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 impl World {
     /// Waits for [progress]. An operator who `is_hasty` does not wait for the cluster to remove the dead by itself.
     pub(super) async fn settle(&self, is_hasty: bool) {
-        self.journal.trace(&"step: settle");
+        self.journal.note("waiting for the cluster to settle");
         let began = Instant::now();
         let mut ordered = began;
         while let Err(amiss) = self.progress() {
@@ -36,7 +36,7 @@ impl World {
             }
             sleep(LOOK).await;
         }
-        self.journal.trace(&"step: settled");
+        self.journal.note("the cluster has settled");
         // Nodes that have just left are no part of what follows.
         self.supervise();
         self.tenants.lock().values_mut().for_each(|tenant| tenant.is_suspect = false);
@@ -46,7 +46,7 @@ impl World {
     pub(super) async fn give_up(&self, nodes: Vec<NodeId>, via: usize) {
         let leave = nodes.iter().map(NodeId::to_string).collect();
         let request = PlanRequest { leave, accept_loss: true, ..PlanRequest::default() };
-        self.journal.trace(&format!("step: the operator gives up {:?}", request.leave));
+        self.journal.note(&format!("the operator gives up {:?}", request.leave));
         self.forfeit(nodes);
         let order = async {
             let (routing, seed) = (Routing::Contact, Some(self.plan.options.seed));
@@ -59,7 +59,7 @@ impl World {
             Ok::<_, ClientError>((plan.changes, plan.obstacle))
         };
         let answer = Box::pin(order).await;
-        self.journal.trace(&format!("step: machine {via} answers the operator: {answer:?}"));
+        self.journal.note(&format!("machine {via} answers the operator: {answer:?}"));
     }
 
     async fn remove_dead(&self, is_hasty: bool) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 impl Plan {
     /// Returns the plan of `script`, if it is one of this workload.
-    pub(in crate::full) fn of_script(script: &Script, seed: u64) -> Option<Self> {
+    pub(crate) fn of_script(script: &Script, seed: u64) -> Option<Self> {
         let (nodes, vnodes, steps) = match script.name {
             name if name == ONE_COPY.name => (3, 4, vec![Step::Replicas(1), Step::Work(Work::Calls(100))]),
             name if name == LESS_MEMORY.name => {

@@ -11,10 +11,12 @@ impl World {
         match step {
             Step::Arrive(node) | Step::Depart(node) => self.wish(node, step == Step::Arrive(node)),
             Step::Die(node) => {
+                self.journal.begin_fault("for good", &format!("node {node} is dead"));
                 self.lose(node);
                 self.cluster.apply(fault::Step::Kill(node));
             }
             Step::Split(pair) => {
+                self.journal.begin_fault("for good", &format!("nodes {pair:?} are cut off"));
                 pair.into_iter().for_each(|node| self.lose(node));
                 for (one, other) in
                     pair.into_iter().flat_map(|one| self.nodes().map(move |other| (one, other)))
@@ -35,6 +37,7 @@ impl World {
 
     /// As `--join` does, or a pod that is scaled away.
     fn wish(&self, node: usize, joins: bool) {
+        self.journal.note(&format!("node {node} wishes to {}", if joins { "join" } else { "leave" }));
         let mut members = self.members.lock();
         _ = if joins { members.insert(node) } else { members.remove(&node) };
         let (machine, running) = self.cluster.machine(node);

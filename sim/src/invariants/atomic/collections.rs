@@ -21,8 +21,11 @@ pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violatio
             let counter: Vec<_> = calls.all.iter().filter_map(|call| calls.on_member(call, member)).collect();
             let (culprit, verdict) =
                 linearizable::unexplained(evidence, &counter, key, linearizable::ORDERS)?;
-            let call = *calls.all.iter().find(|call| call.id == culprit.id)?;
-            Some((call, format!("{verdict} member {member} in {call}")))
+            let whole = |part: &Exchange| calls.all.iter().copied().find(|call| call.id == part.id);
+            let earlier = counter.iter().filter(|it| it.is_answered() && it.end < culprit.start);
+            let last = earlier.max_by_key(|it| it.end).and_then(whole).map(|it| format!(" after {it}"));
+            let call = whole(culprit)?;
+            Some((call, format!("{verdict} member {member} in {call}{}", last.unwrap_or_default())))
         });
         let disordered = calls.all.iter().filter(|call| calls.is_disordered(call));
         let disordered = disordered.map(|call| (*call, format!("{call} is out of order")));

@@ -18,7 +18,7 @@
 //! - any call misses a value where nodes evict.
 //!
 //! These runs leave out [operations on several keys](super::transfers), Lua, rival changes of the expiry of plain writes, expiry of collections and
-//! fields, and reads of collections at ONE. The timeline shows atomic operations as writes. Their scripts are in
+//! fields, and reads of collections at ONE. Their scripts are in
 //! `sim/src/scripts/atomic.rs`.
 //!
 //! These runs are shorter than others and have every fault. Their owners also lose single messages of rounds. A third of the

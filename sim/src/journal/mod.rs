@@ -1,26 +1,30 @@
 //! Where clients and the nemesis write down what they do, as it happens.
 
+mod story;
+
+pub(crate) use story::Request;
+
 use crate::{
     atomic::Exchange,
-    evidence::Incident,
+    evidence::{Evidence, Incident},
     fault::FaultKind,
-    history::{Operation, SimTime},
-    timeline::Note,
+    history::{History, Operation, SimTime},
+    options::Options,
+    steps::{Selection, gate::Gate},
+    timeline::Entry,
+    watch::Watch,
 };
 use madsim::{net::NetSim, time::TimeHandle};
+use parking_lot::{Mutex, MutexGuard};
 use shoal_membership::hooks::witnessed;
 use shoal_proto::types::UnixMillis;
 use std::{
-    collections::VecDeque,
     fmt::{self, Display},
     mem,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
+use story::Story;
 use xxhash_rust::xxh3::Xxh3Default;
-
-/// A run keeps its last so many notes.
-const NOTES: usize = 20_000;
 
 /// A fault that goes on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,33 +42,48 @@ impl OpenIncident {
 
 impl Display for OpenIncident {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "fault: {} of nodes {:?}", self.kind, self.nodes)
+        match self.kind {
+            FaultKind::Loss | FaultKind::Latency | FaultKind::Spikes => write!(f, "packet {}", self.kind),
+            FaultKind::Halves => write!(f, "nodes {:?} are split off", self.nodes),
+            kind => write!(f, "{kind} of nodes {:?}", self.nodes),
+        }
     }
 }
 
 /// The record of one run. The hash over it covers times, how many packets there were up to each entry, and every
 /// message that a node was sent by another.
 pub(crate) struct Journal {
+    pub(crate) steps: Gate,
+    pub(crate) watch: Watch,
     time: TimeHandle,
     net: std::sync::Arc<NetSim>,
     // Held to push one entry; never across an await.
-    entries: Mutex<Entries>,
+    facts: Mutex<Facts>,
+    story: Mutex<Story>,
 }
 
+/// What the judges read.
 #[derive(Default)]
-struct Entries {
+struct Facts {
     operations: Vec<Operation>,
     exchanges: Vec<Exchange>,
     incidents: Vec<Incident>,
     open: Vec<OpenIncident>,
-    notes: VecDeque<Note>,
     trace: Xxh3Default,
 }
 
 impl Journal {
     /// An empty journal of the current simulation.
-    pub(crate) fn new() -> Self {
-        Self { time: TimeHandle::current(), net: NetSim::current(), entries: Mutex::default() }
+    pub(crate) fn new(selection: Option<Selection>) -> Self {
+        let (watch, facts, story) = Default::default();
+        Self {
+            steps: Gate::new(selection),
+            watch,
+            time: TimeHandle::current(),
+            net: NetSim::current(),
+            facts,
+            story,
+        }
     }
 
     /// True simulated time.
@@ -89,27 +108,31 @@ impl Journal {
         self.net.stat().msg_count
     }
 
-    /// A call returned.
-    pub(crate) fn operation(&self, operation: Operation) {
-        self.trace(&operation);
+    /// A call returned. The timeline shows it as `entry`.
+    pub(crate) fn operation(&self, operation: Operation, entry: Entry) {
+        self.record(entry);
         self.lock().operations.push(operation);
     }
 
     /// A call of a run with atomic operations returned. Returns its outline.
     pub(crate) fn exchange(&self, exchange: Exchange) -> Operation {
-        self.trace(&exchange);
-        let (outline, mut entries) = (exchange.outline(), self.lock());
-        entries.operations.push(outline.clone());
-        entries.exchanges.push(exchange);
+        let outline = exchange.outline();
+        self.operation(outline.clone(), Entry::of(&outline, exchange.to_string()));
+        self.lock().exchanges.push(exchange);
         outline
     }
 
     /// A fault begins. It counts even if the run ends before it does.
     pub(crate) fn begin_incident(&self, kind: FaultKind, nodes: Vec<usize>) -> OpenIncident {
         let incident = OpenIncident { kind, nodes, from: self.now() };
-        self.note(incident.to_string());
+        self.begin_fault(&format!("{incident:?}"), &incident.to_string());
         self.lock().open.push(incident.clone());
         incident
+    }
+
+    /// The fault is undone. Its bar in the timeline ends here, while the judges still allow for its effects.
+    pub(crate) fn undo_incident(&self, incident: &OpenIncident) {
+        self.end_faults(&format!("{incident:?}"));
     }
 
     /// Its effects are over at `to`.
@@ -118,22 +141,7 @@ impl Journal {
         self.incident(incident.until(to));
     }
 
-    /// Adds a line to the timeline of a test.
-    pub(crate) fn note(&self, text: String) {
-        let (note, mut entries) = (Note { at: self.now(), text }, self.lock());
-        entries.trace.update(note.to_string().as_bytes());
-        if entries.notes.len() == NOTES {
-            entries.notes.pop_front();
-        }
-        entries.notes.push_back(note);
-    }
-
-    /// Takes those lines.
-    pub(crate) fn notes(&self) -> Vec<Note> {
-        mem::take(&mut self.lock().notes).into()
-    }
-
-    /// A fault is over.
+    /// Tells the judges of a fault that is over.
     pub(crate) fn incident(&self, incident: Incident) {
         self.trace(&format!("{incident:?}"));
         self.lock().incidents.push(incident);
@@ -152,16 +160,34 @@ impl Journal {
         self.lock().trace.update(line.as_bytes());
     }
 
-    /// Hands out what was written, and its hash.
-    pub(crate) fn close(&self) -> (Vec<Operation>, Vec<Exchange>, Vec<Incident>, String) {
-        let mut entries = mem::take(&mut *self.lock());
-        entries.incidents.extend(entries.open.iter().map(|open| open.until(self.now())));
-        let mut trace = entries.trace;
-        trace.update(&witnessed().to_le_bytes());
-        (entries.operations, entries.exchanges, entries.incidents, format!("{:016x}", trace.digest()))
+    /// Hands out the history, the faults, and what the watch has seen.
+    pub(crate) fn evidence(&self, options: &Options) -> Evidence {
+        let mut facts = self.lock();
+        let history = History {
+            replicas: options.replicas,
+            epoch: self.epoch(),
+            clock_bound: Options::CLOCK_BOUND,
+            call_timeout: options.request_timeout,
+            operations: mem::take(&mut facts.operations),
+        };
+        let mut incidents = mem::take(&mut facts.incidents);
+        incidents.extend(facts.open.iter().map(|open| open.until(self.now())));
+        let ((changes, peaks, tenures), (at_heal, converged)) = (self.watch.close(), Default::default());
+        Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Hands out the calls of a run with atomic operations.
+    pub(crate) fn exchanges(&self) -> Vec<Exchange> {
+        mem::take(&mut self.lock().exchanges)
+    }
+
+    pub(crate) fn hash(&self) -> String {
+        let mut trace = self.lock().trace.clone();
+        trace.update(&witnessed().to_le_bytes());
+        format!("{:016x}", trace.digest())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Facts> {
+        self.facts.lock()
     }
 }

@@ -1,5 +1,9 @@
-//! Takes the steps of every run on its cluster, whether a test, a script or a drawn fault asks for them.
+//! Acts on a cluster and on the hosts of its application, whether a test, a script or a drawn fault asks for that.
 
+use super::{
+    host::{self, Task},
+    hosts::Hosts,
+};
 use crate::{
     cluster::set_weather,
     content::KeyId,
@@ -15,7 +19,7 @@ use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
 use shoal_client::{Client, ClientConfig, Key};
 use shoal_membership::hooks;
-use std::{mem, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -24,6 +28,8 @@ use tokio::{
 /// How long after the last fault every node must be ready again, and how long a client tries to connect.
 const LIMIT: Duration = Duration::from_secs(60);
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// After its last selected step, a test waits a second for every so many steps that are left out.
+const SPINS: u64 = 1_000;
 /// Atomic operations per key in a burst. Each one more doubles the orders that their judge tries.
 const ATOMIC_BURST: u16 = 6;
 /// The network once everything is healed.
@@ -31,7 +37,7 @@ pub(crate) const PERFECT: Weather =
     Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 3, spikes: false };
 
 /// No lock is held across an await.
-pub(crate) struct Driver {
+pub(crate) struct Controls {
     pub(crate) world: World,
     /// The clients of a script.
     pub(crate) callers: Callers,
@@ -41,10 +47,11 @@ pub(crate) struct Driver {
     /// The faults that a test has begun, each with the steps that undo it.
     by_hand: Mutex<Vec<(OpenIncident, Vec<Step>)>>,
     clients: Mutex<StdRng>,
+    hosts: Arc<Hosts>,
 }
 
-impl Driver {
-    pub(crate) fn new(world: World) -> Self {
+impl Controls {
+    pub(crate) fn new(world: World, hosts: Arc<Hosts>) -> Self {
         let (clients, stop) = (world.options.stream("application").into(), watch::Sender::new(false));
         Self {
             world,
@@ -53,6 +60,7 @@ impl Driver {
             stop,
             by_hand: Mutex::default(),
             clients,
+            hosts,
         }
     }
 
@@ -70,6 +78,30 @@ impl Driver {
 
     pub(super) fn owners(&self, key: &Key) -> Vec<usize> {
         self.world.cluster.owners_of(key)
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        self.world.journal.note(text);
+    }
+
+    pub(super) async fn step(&self, name: &str) -> bool {
+        // The name becomes a part of a shell command. Its dot keeps it apart from Shoal's own actors.
+        let actor = format!("test.{}", name.replace(|it: char| !it.is_alphanumeric(), "-"));
+        let steps = &self.world.journal.steps;
+        let passes = steps.call(&actor, None).await;
+        // A loop that waits for a step that was left out must reach the time limit, instead of spinning for ever.
+        if !passes && steps.has_more(&actor) == Some(false) && steps.omitted_calls().is_multiple_of(SPINS) {
+            sleep(Duration::from_secs(1)).await;
+        }
+        passes
+    }
+
+    pub(super) fn spawn_on(&self, host: &str, task: Task) {
+        self.hosts.spawn(&self.world.journal, host, task);
+    }
+
+    pub(super) fn act_on(&self, host: &str, action: host::Action) {
+        self.hosts.act(&self.world.journal, host, action);
     }
 
     /// Connects to one node, or to any.
@@ -150,6 +182,7 @@ impl Driver {
     /// Ends every fault, and waits until the nodes are ready and linked.
     pub(crate) async fn recover(&self) -> Result<(), String> {
         self.stop.send_replace(true);
+        self.hosts.recover(&self.world.journal);
         self.undo(|_| true).await;
         self.await_lanes().await;
         set_weather(PERFECT);
@@ -183,7 +216,7 @@ impl Driver {
                 self.take(step).await;
             }
             let journal = &self.world.journal;
-            journal.note(format!("end of {incident}"));
+            journal.undo_incident(&incident);
             journal.end_incident(&incident, settled(incident.kind, incident.from, journal.now()));
         }
     }

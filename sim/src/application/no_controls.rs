@@ -1,11 +1,12 @@
-//! Stands in for the driver in a build without the simulator. Tests compile there, and no cluster ever exists.
+//! Stands in for the controls in a build without the simulator. Tests compile there, and no cluster ever exists.
 
+use super::host::{Action, Task};
 use crate::fault::{FaultKind, Step, Weather};
 use shoal_client::{Client, ClientConfig, Key};
 
-pub(crate) enum Driver {}
+pub(crate) enum Controls {}
 
-impl Driver {
+impl Controls {
     pub(super) fn seed(&self) -> u64 {
         match *self {}
     }
@@ -27,6 +28,16 @@ impl Driver {
     }
 
     pub(super) async fn take(&self, _: Step) {}
+
+    pub(super) fn note(&self, _: &str) {}
+
+    pub(super) async fn step(&self, _: &str) -> bool {
+        match *self {}
+    }
+
+    pub(super) fn spawn_on(&self, _: &str, _: Task) {}
+
+    pub(super) fn act_on(&self, _: &str, _: Action) {}
 
     pub(super) async fn begin(&self, _: FaultKind, _: &[usize], _: Vec<Step>, _: Vec<Step>) {}
 
