@@ -1,7 +1,7 @@
 //! The clients of Sentinel that must see only one master.
 //!
 //! StackExchange.Redis stays connected to its former masters, and takes turns among all that do not call themselves replicas. It
-//! also stays connected to every sentinel, which tells it from a client that was given a node's address.
+//! also stays connected to every sentinel, which so knows the databases that a host follows.
 
 use super::{Roster, Target};
 use parking_lot::Mutex;
@@ -22,6 +22,12 @@ impl Followers {
     /// Whether a client of this library needs it. Frameworks add a suffix to the name.
     pub(crate) fn concerns(library: &[u8]) -> bool {
         library.starts_with(b"SE.Redis")
+    }
+
+    /// Whether the name of a connection to the standalone port says that Sentinel has sent it. Nothing else tells it from a client on
+    /// the same host that was given this node's address, and would stop writing to a replica.
+    pub(crate) fn includes(name: &[u8]) -> bool {
+        name.ends_with(b"via-sentinel")
     }
 
     /// Notes that a client has asked for the master of `database`.

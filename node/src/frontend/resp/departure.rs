@@ -30,7 +30,9 @@ impl RespFrontend {
     /// The address of the client's master, if this node must call itself a replica of it. See [`Followers`].
     pub(super) fn other_master(&self, session: &Session) -> Option<String> {
         let failover = self.failover.as_ref()?;
-        let may_follow = came_through_sentinel(failover, session) && Followers::concerns(&session.library);
+        let may_follow = came_through_sentinel(failover, session)
+            && Followers::concerns(&session.library)
+            && Followers::includes(&session.name);
         may_follow.then(|| failover.other_master(split(&session.peer).0))?
     }
 

@@ -189,7 +189,7 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     let (mut follower, port) = (Raw::connect(nodes.sentinel[heir]).await, nodes.standalone[heir]);
     follower.send(format!("{LIBRARY}\r\n{QUESTION}\r\nPING\r\n").as_bytes()).await;
     follower.until("+PONG").await;
-    let handshake = format!("{LIBRARY}\r\nINFO replication\r\n");
+    let handshake = format!("CLIENT SETNAME shop-via-sentinel\r\n{LIBRARY}\r\nINFO replication\r\n");
     let has_role =
         async |role: &str| eventually(role, async || reply(port, &handshake).await.contains(role)).await;
     has_role("role:master").await;
@@ -200,6 +200,11 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     assert_eq!(client.rest().await, "", "the former master hangs up");
     has_role("role:slave").await;
     assert!(reply(port, "INFO replication").await.contains("role:master"), "to other libraries");
+    let direct = reply(port, &format!("{LIBRARY}\r\nINFO replication\r\n")).await;
+    assert!(
+        direct.contains("role:master"),
+        "to a client on the same host that was given this port: {direct}"
+    );
     drop(follower);
     has_role("role:master").await;
 }
