@@ -8,7 +8,7 @@ readonly NODES=6 ZONES=(a b c) MEMORY=64MiB
 readonly FIRST=${FIRST:-27100}
 # How long the page watches, and after how much of it a node dies; in seconds.
 readonly WATCH=${WATCH:-75} DEATH=${DEATH:-45}
-readonly WIDTH=1280 HEIGHT=800
+readonly WIDTH=1280 HEIGHT=940
 readonly OUT=${OUT:-docs/images}
 source benches/lib/cluster.sh
 

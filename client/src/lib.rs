@@ -46,6 +46,7 @@ mod config;
 mod contact;
 mod copies;
 mod course;
+mod diagnostics;
 mod driver;
 mod error;
 mod explain;

@@ -6,7 +6,7 @@ pub use shoal_proto::types::{
     TierStats, WorkerStatus,
 };
 
-use crate::diagnosis::Diagnosis;
+use crate::diagnosis::{Diagnosis, traffic::Moment, wire::NodeTraffic};
 use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Database, Namespace, NodeId, OwnerTable};
 use std::collections::BTreeMap;
@@ -193,6 +193,16 @@ pub trait ClusterInfo: Send + Sync + 'static {
     #[doc(hidden)]
     fn diagnosis(&self) -> BoxFuture<'_, Option<Diagnosis>> {
         Box::pin(async { None })
+    }
+    /// The recent requests of each node. The nodes then sample their callers for a while.
+    #[doc(hidden)]
+    fn traffic(&self) -> BoxFuture<'_, Vec<NodeTraffic>> {
+        Box::pin(async { Vec::new() })
+    }
+    /// The cluster's requests over the last minutes, oldest first.
+    #[doc(hidden)]
+    fn history(&self) -> BoxFuture<'_, Vec<Moment>> {
+        Box::pin(async { Vec::new() })
     }
     /// The streams to and from other nodes that stand.
     fn links(&self) -> Vec<PeerLink>;

@@ -90,6 +90,7 @@ pub mod rebuild;
 pub mod region;
 pub mod replica;
 mod request;
+mod request_log;
 pub mod ring;
 pub mod runtime_config;
 mod snapshot;

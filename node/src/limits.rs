@@ -324,6 +324,14 @@ pub const LARGE_COMMAND_BYTES: usize = 1024 * 1024;
 pub const SLOW_COMMANDS: usize = 128;
 /// Seconds in which there were slow commands that are remembered.
 pub const SLOW_SECONDS: usize = 160;
+/// A larger request or reply makes its key a big one for `shoal top`. Smaller values may be sent where nothing looks at their size.
+pub(crate) const BIG_VALUE_BYTES: usize = SHOWN_VALUE_BYTES;
+/// Callers, and big keys, that a node counts while it samples.
+pub(crate) const SAMPLED_ROWS: usize = 64;
+/// Rows of each list in a node's report of its traffic.
+pub(crate) const TRAFFIC_ROWS: usize = 16;
+/// Events of one traced request.
+pub(crate) const TRACE_EVENTS: usize = 256;
 
 /// Names of masters that the Sentinel port remembers having been asked for.
 pub(crate) const SENTINEL_NAMES: usize = 256;

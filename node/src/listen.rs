@@ -44,8 +44,9 @@ use shoal_proto::wire::{
     admin::v1::databases_server::DatabasesServer, admin::v1::members_server::MembersServer,
     admin::v1::recovery_server::RecoveryServer, admin::v1::tiers_server::TiersServer,
     atomic::v1::atomic_server::AtomicServer, collections::v1::collections_server::CollectionsServer,
-    kv::v1::kv_server::KvServer, leases::v1::leases_server::LeasesServer,
-    region::v1::region_server::RegionServer, replica::v1::replica_server::ReplicaServer,
+    diagnostics::v1::diagnostics_server::DiagnosticsServer, kv::v1::kv_server::KvServer,
+    leases::v1::leases_server::LeasesServer, region::v1::region_server::RegionServer,
+    replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 use shoal_socket::{Batcher, Preview};
@@ -301,6 +302,8 @@ impl Sockets {
         let tiers = TiersServer::new(grpc.clone());
         let recovery = RecoveryServer::new(grpc.clone());
         let members = MembersServer::new(grpc.clone());
+        let diagnostics =
+            DiagnosticsServer::new(grpc.clone()).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
         let admin = AdminServer::new(grpc);
         let framed = replica.clone();
         let replica = ReplicaServer::new(replica)
@@ -321,6 +324,7 @@ impl Sockets {
                 .add_service(InterceptedService::new(tiers, known.clone()))
                 .add_service(InterceptedService::new(recovery, known.clone()))
                 .add_service(InterceptedService::new(members, known.clone()))
+                .add_service(InterceptedService::new(diagnostics, known.clone()))
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
@@ -367,9 +371,9 @@ impl Sockets {
                         "memcached",
                         incoming,
                         shutdown.clone(),
-                        move |(stream, _), closing| {
+                        move |(stream, peer), closing| {
                             keep_alive(stream.socket().stream(), live.tcp_keepalive());
-                            memcached::serve(stream, frontend.clone(), closing)
+                            memcached::serve_from(peer.to_string().into(), stream, frontend.clone(), closing)
                         },
                     )
                 });
@@ -378,7 +382,7 @@ impl Sockets {
             let preview: Preview = Arc::new(move |inputs| http::prefetch(&rest.dispatcher, inputs));
             let batcher = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
             opening.open(SecuredFrontend::Http, self.http, batcher, |incoming| {
-                let incoming = incoming.map(|(stream, _)| stream);
+                let incoming = incoming.map(|(stream, peer)| (stream, peer.to_string().into()));
                 http::serve_on(
                     cores.clone(),
                     incoming,
@@ -404,6 +408,7 @@ impl Sockets {
                 .add_service(tiers)
                 .add_service(recovery)
                 .add_service(members)
+                .add_service(diagnostics)
                 .add_service(region)
                 .add_service(replica);
             // The simulator carries gRPC beside TCP, so every connection to the port speaks frames.

@@ -105,6 +105,11 @@ pub mod wire {
             generated!("shoal.collections.v1");
         }
     }
+    pub mod diagnostics {
+        pub mod v1 {
+            generated!("shoal.diagnostics.v1");
+        }
+    }
     pub mod admin {
         pub mod v1 {
             generated!("shoal.admin.v1");

@@ -1,11 +1,11 @@
 //! Fetches a node's diagnosis, for `shoal status` and for the commands that an outage stops.
 
 use super::output;
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use shoal_client::{Activity, Client, ClientError, NodeStatus};
 use shoal_node::{
     admin::share_without_quorum,
-    diagnosis::{Diagnosis, Facts, Node, SETTING},
+    diagnosis::{Diagnosis, Facts, Node},
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -15,11 +15,8 @@ const MAJORITY_PATIENCE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(250);
 
 pub(super) async fn fetch(client: &Client) -> Result<Diagnosis> {
-    match client.configuration(Some(SETTING)).await {
-        Ok(answer) => {
-            let json = &answer.settings.first().context("the node sends no diagnosis")?.value;
-            serde_json::from_str(json).context("the node's diagnosis is not understood")
-        }
+    match client.diagnose(false).await {
+        Ok(answer) => Ok(answer.into()),
         // An older release makes none. Any other error comes again with its status.
         Err(_) => Ok(Diagnosis::of(&Box::pin(facts_in_status(client)).await?)),
     }

@@ -10,6 +10,7 @@ use super::{
     settings::HostPort,
     tls_options::TlsOptions,
     token::TokenArgument,
+    trace::Trace,
 };
 use clap::Args;
 use serde::Serialize;
@@ -56,6 +57,8 @@ pub(crate) struct Get {
     #[command(flatten)]
     level: Level,
     #[command(flatten)]
+    trace: Trace,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -72,6 +75,8 @@ pub(crate) struct Set {
     #[command(flatten)]
     level: Level,
     #[command(flatten)]
+    trace: Trace,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -82,6 +87,8 @@ pub(crate) struct Del {
     key: KeyArgument,
     #[command(flatten)]
     level: Level,
+    #[command(flatten)]
+    trace: Trace,
     #[command(flatten)]
     target: Target,
 }
@@ -112,12 +119,13 @@ pub(crate) enum Finding<'a> {
 }
 
 impl Get {
-    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
         let key = self.key.key()?;
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
-        let (value, outcome) = remote.get(key.clone()).await?;
+        let found = remote.get(key.clone(), &mut self.trace).await;
+        let (value, outcome) = self.trace.show(found, self.target.json)?;
         if self.target.json {
-            output::json(&KeyReport {
+            self.trace.json(&KeyReport {
                 key: Named::from(&key),
                 finding: content::finding(value.as_ref()),
                 outcome: outcome.into(),
@@ -130,16 +138,21 @@ impl Get {
 }
 
 impl Set {
-    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
         let key = self.key.key()?;
         let value = Value::new(match self.value {
             Some(text) => text.into_vec(),
             None => read_input()?,
         })?;
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
-        let outcome = remote.set(key.clone(), value, self.ttl).await?;
+        let stored = remote.set(key.clone(), value, self.ttl, &mut self.trace).await;
+        let outcome = self.trace.show(stored, self.target.json)?;
         if self.target.json {
-            output::json(&KeyReport { key: Named::from(&key), finding: Finding::Stored(true), outcome })?;
+            self.trace.json(&KeyReport {
+                key: Named::from(&key),
+                finding: Finding::Stored(true),
+                outcome,
+            })?;
         } else {
             output::line("stored")?;
         }
@@ -148,12 +161,13 @@ impl Set {
 }
 
 impl Del {
-    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
         let key = self.key.key()?;
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
-        let Deleted { existed, outcome } = remote.delete(key.clone()).await?;
+        let deleted = remote.delete(key.clone(), &mut self.trace).await;
+        let Deleted { existed, outcome } = self.trace.show(deleted, self.target.json)?;
         if self.target.json {
-            output::json(&KeyReport {
+            self.trace.json(&KeyReport {
                 key: Named::from(&key),
                 finding: Finding::Existed(existed),
                 outcome: outcome.into(),

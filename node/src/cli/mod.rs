@@ -45,6 +45,8 @@ mod status;
 mod tiers;
 mod tls_options;
 mod token;
+mod top;
+mod trace;
 mod ttl;
 mod workers;
 
@@ -128,6 +130,8 @@ enum Command {
     Cells(cells::CellsCommand),
     /// Show how a cluster is, what mends it, and its nodes
     Status(status::Status),
+    /// Watch a cluster's requests, errors, latency, callers and keys
+    Top(top::Top),
     /// Ask a node whether it is live, ready or safe to stop; exit code 1 when it is not
     Health(health::Health),
     /// Show each node's share of the keys
@@ -192,6 +196,7 @@ impl Cli {
             Command::Plan(command) => command.run().await,
             Command::Cells(command) => Box::pin(command.run()).await,
             Command::Status(command) => command.run().await,
+            Command::Top(command) => Box::pin(command.run()).await,
             Command::Health(command) => command.run().await,
             Command::Ring(command) => command.run().await,
             Command::HotKeys(command) => command.run().await,

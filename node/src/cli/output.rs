@@ -133,7 +133,7 @@ pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> anyhow::Result<(
     line(format_table(headings, rows, is_terminal()))
 }
 
-fn format_table(headings: &[&str], rows: &[Vec<String>], terminal: bool) -> String {
+pub(crate) fn format_table(headings: &[&str], rows: &[Vec<String>], terminal: bool) -> String {
     let mut table = Table::new();
     table.load_preset(if terminal { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
     table.set_header(headings.iter().copied()).add_rows(rows);

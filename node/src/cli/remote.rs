@@ -1,6 +1,6 @@
 //! The one place where a command talks to a cluster.
 
-use super::{contact::Contact, diagnosis::explained, key_commands::Target, token};
+use super::{contact::Contact, diagnosis::explained, key_commands::Target, token, trace::Trace};
 use serde::Serialize;
 use shoal_client::{
     CallOptions, Client, ClientConfig, ClientError, Consistency, Deleted, Explanation, Flushed, Found, Key,
@@ -88,9 +88,17 @@ impl Remote {
     ///
     /// # Errors
     /// What the cluster could not do.
-    pub(crate) async fn get(&self, key: Key) -> anyhow::Result<(Option<Content>, shoal_client::Outcome)> {
+    pub(crate) async fn get(
+        &self,
+        key: Key,
+        trace: &mut Trace,
+    ) -> anyhow::Result<(Option<Content>, shoal_client::Outcome)> {
+        let found = match trace.is_wanted {
+            true => trace.keep(Box::pin(self.client.trace_get(key.clone(), &self.options)).await),
+            false => self.client.get(key.clone(), &self.options).await,
+        };
         // Releases without collections know only the first call.
-        match self.client.get(key.clone(), &self.options).await {
+        match found {
             Ok(Found { value, outcome }) => Ok((value.map(Value::into_bytes).map(Content::String), outcome)),
             Err(ClientError::Invalid(why)) if why.starts_with("wrong type") => {
                 Ok(self.client.get_any(key, &self.options).await?)
@@ -109,17 +117,30 @@ impl Remote {
     ///
     /// # Errors
     /// What the cluster could not do, and whether the write may still take effect.
-    pub(crate) async fn set(&self, key: Key, value: Value, ttl: Option<Duration>) -> anyhow::Result<Outcome> {
-        let stored = self.client.set(key, value, ttl, &self.options).await.map_err(write_failed)?;
-        Ok(stored.outcome.into())
+    pub(crate) async fn set(
+        &self,
+        key: Key,
+        value: Value,
+        ttl: Option<Duration>,
+        trace: &mut Trace,
+    ) -> anyhow::Result<Outcome> {
+        let stored = match trace.is_wanted {
+            true => trace.keep(Box::pin(self.client.trace_set(key, value, ttl, &self.options)).await),
+            false => self.client.set(key, value, ttl, &self.options).await,
+        };
+        Ok(stored.map_err(write_failed)?.outcome.into())
     }
 
     /// Deletes a key.
     ///
     /// # Errors
     /// What the cluster could not do, and whether the delete may still take effect.
-    pub(crate) async fn delete(&self, key: Key) -> anyhow::Result<Deleted> {
-        self.client.delete(key, &self.options).await.map_err(write_failed)
+    pub(crate) async fn delete(&self, key: Key, trace: &mut Trace) -> anyhow::Result<Deleted> {
+        let deleted = match trace.is_wanted {
+            true => trace.keep(Box::pin(self.client.trace_delete(key, &self.options)).await),
+            false => self.client.delete(key, &self.options).await,
+        };
+        deleted.map_err(write_failed)
     }
 
     /// Changes when a key expires: after `ttl`, or never.

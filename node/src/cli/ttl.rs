@@ -4,6 +4,7 @@ use super::{
     key_commands::{Level, Target, positive_time},
     output,
     remote::{Outcome, Remote},
+    trace::Trace,
 };
 use clap::Args;
 use serde::Serialize;
@@ -45,7 +46,7 @@ impl Ttl {
             let touched = remote.expire(key.clone(), self.set).await?;
             (touched.existed, touched.outcome)
         } else {
-            let (value, outcome) = remote.get(key.clone()).await?;
+            let (value, outcome) = remote.get(key.clone(), &mut Trace::default()).await?;
             (value.is_some(), outcome)
         };
         let ttl = outcome.ttl.filter(|_| found);

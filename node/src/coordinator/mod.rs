@@ -9,6 +9,7 @@
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
 //! - `late_owners` tells reads and rounds which owners to pass over.
+//! - `suspects` names the owners behind an error or a delay.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `released` keeps what only the programs of earlier releases call.
 //!
@@ -38,6 +39,7 @@ mod quorum;
 mod redelivery;
 mod regions;
 mod released;
+mod suspects;
 mod swap;
 mod tags;
 
@@ -55,7 +57,7 @@ pub(crate) use hot::HotSpots;
 pub(crate) use leader_changes::LeaderChange;
 pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub use query::QueryReply;
-pub(crate) use quorum::{Batch, Ending, Job, Kind, Located, OwnReads};
+pub(crate) use quorum::{Batch, Ending, Job, Kind, Located, OwnReads, TraceEvent};
 pub use quorum::{Goal, Hints, Plan};
 pub(crate) use redelivery::Redelivery;
 pub use released::{
@@ -189,17 +191,6 @@ impl Coordinator {
     #[must_use]
     pub fn operations(&self) -> &Operations {
         &self.operations
-    }
-
-    /// The holders of `key`, or else all members, that are down or not ready.
-    pub(crate) fn missing_members(&self, key: Option<&Key>) -> Vec<String> {
-        let view = self.cluster.view();
-        let holders = key.and_then(|key| view.vnode_of(key.as_bytes())).map(|vnode| view.holders(vnode));
-        let meant = (0..)
-            .zip(view.members())
-            .filter(|(index, _)| holders.as_ref().is_none_or(|it| it.contains(index)));
-        let missing = meant.filter(|(index, member)| !member.live || !view.is_ready(*index));
-        missing.map(|(_, member)| member.node_id.to_string()).collect()
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {

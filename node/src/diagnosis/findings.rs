@@ -158,7 +158,7 @@ fn from_symptoms(node: &Node, is_alone: bool) -> Vec<Finding<'_>> {
     }
     let (failed, all) = (symptoms.failed_requests, symptoms.requests.max(symptoms.failed_requests));
     if failed > 0 && failed >= all.div_ceil(NOTABLE_FAILURES) {
-        let remedy = "Its metric shoal_request_errors_total tells why";
+        let remedy = "`shoal top` shows them and their errors";
         find(Kind::FailedRequests, format!("has failed {failed} of its last {all} requests"), Some(remedy));
     }
     findings

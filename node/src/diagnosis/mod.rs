@@ -5,14 +5,14 @@
 mod findings;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
+pub mod wire;
 
 use findings::Finding;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use shoal_peer::message::Symptoms;
 use std::{fmt, time::Duration};
 
-/// The name under which `GetConfig` returns a node's diagnosis as JSON. Older releases refuse it as an unknown setting.
-pub const SETTING: &str = "diagnosis";
 /// The most causes that are told, and the most nodes that one sentence names.
 const CAUSES: usize = 12;
 const NAMES: usize = 5;
@@ -55,7 +55,7 @@ pub struct Node {
 }
 
 /// How a cluster is, and why. Verdicts and kinds are text, so that a command can show those of a later release.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Diagnosis {
     /// `OK`, `DEGRADED`, `UNAVAILABLE` or `WAITING`.
     pub verdict: String,
@@ -68,7 +68,7 @@ pub struct Diagnosis {
 }
 
 /// One thing that is wrong.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Cause {
     /// A word for programs, such as `dead`.
     pub kind: String,

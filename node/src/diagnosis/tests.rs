@@ -29,7 +29,7 @@ fn each_fault_of_a_member_has_one_cause_with_its_remedy() {
         (|it| it.undialled_by = Some("n2".into()), "n1 runs, but n2 cannot dial", "advertise_grpc"),
         (|it| it.symptoms.unsaved = Some("No space".into()), "No space", "Free space"),
         (|it| it.symptoms.refused_writes = 1, "memory is full", "`shoal config set max_memory"),
-        (|it| it.symptoms.failed_requests = 2, "2 of its last 2", "shoal_request_errors_total"),
+        (|it| it.symptoms.failed_requests = 2, "2 of its last 2", "shoal top"),
         (
             |it| {
                 (it.is_live, it.dial_error) = (false, Some("peer does not know this cluster's secret".into()))

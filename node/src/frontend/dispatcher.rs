@@ -1,6 +1,9 @@
 //! One frontend's way to the coordinator: runs its commands and counts them.
 
 mod batches;
+mod logging;
+
+pub(super) use logging::Subject;
 
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
@@ -12,6 +15,7 @@ use crate::{
     cores::Cores,
     metrics::{FrontendRequests, Operation, Tally},
     operations::{ConfigEditor, Operations},
+    request_log::Caller,
 };
 use futures::{
     FutureExt as _,
@@ -38,13 +42,15 @@ pub struct Dispatcher {
     requests: FrontendRequests,
     /// What [`Command::Get`] fetches of a long collection.
     elements: Elements,
+    /// Whose requests it logs. The RESP frontend names none, and logs what it waits for under the names of its own commands.
+    caller: Option<Arc<Caller>>,
 }
 
 impl Dispatcher {
     /// A way to `coordinator` that counts in `requests`.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, requests: FrontendRequests) -> Self {
-        Self { coordinator, requests, elements: Elements::All }
+        Self { coordinator, requests, elements: Elements::All, caller: None }
     }
 
     /// The same for a frontend whose plain reads tell no more of a collection than its type and its expiry.
@@ -151,18 +157,23 @@ impl Dispatcher {
         };
         let (began, operation) = (Instant::now(), command.operation());
         let (level, is_dump) = (self.level(&command, options), command.is_dump());
+        let subject = self.caller.as_ref().map(|_| Subject::of(&command, options));
         let answer = self.run(command, options).await;
         if is_dump {
             self.requests.read_for_backup();
         }
+        // Another caller's load is no latency of this node.
+        let idle = match &answer {
+            Ok(Reply::Leased(reply)) if let LeaseReply::Read { waited, .. } = **reply => waited,
+            _ => Duration::ZERO,
+        };
+        let took = began.elapsed().saturating_sub(idle);
         if let Some((operation, level)) = operation.zip(level) {
-            self.note(operation, &answer);
-            // Another caller's load is no latency of this node.
-            let idle = match &answer {
-                Ok(Reply::Leased(reply)) if let LeaseReply::Read { waited, .. } = **reply => waited,
-                _ => Duration::ZERO,
-            };
-            self.requests.waited(operation, level, began.elapsed().saturating_sub(idle));
+            self.note(operation, level, &answer);
+            self.requests.waited(operation, level, took);
+        }
+        if let Some(subject) = subject {
+            self.log_ended(subject, took, &answer);
         }
         answer
     }
@@ -180,14 +191,13 @@ impl Dispatcher {
             Some(coordinator.await_level(&it.program, &it.options)?.map(move |outcome| (place, outcome)))
         }));
         let (outcomes, took) = (join_all(waits).await, began.elapsed());
-        for error in results.iter().filter_map(|result| result.as_ref().err()) {
-            self.requests.failed(Operation::Atomic, failure_label(error));
+        let level = |it: &AtomicRequest| edit_level(coordinator.is_at_one(&it.program, &it.options));
+        for (request, result) in requests.iter().zip(&results) {
+            if let Err(error) = result {
+                self.requests.failed_at(Operation::Atomic, level(request), failure_label(error));
+            }
         }
-        self.requests.waited_together(
-            Operation::Atomic,
-            requests.iter().map(|it| edit_level(coordinator.is_at_one(&it.program, &it.options))),
-            took,
-        );
+        self.requests.waited_together(Operation::Atomic, requests.iter().map(level), took);
         (results, outcomes, took)
     }
 
@@ -203,7 +213,11 @@ impl Dispatcher {
     ) -> Option<Result<Reply, CoordinatorError>> {
         let answer = self.coordinator.try_perform(program, number, is_at_one, now)?.map(Reply::Performed);
         self.requests.begin(tally, program.keys[0].key.as_bytes());
-        self.note(Operation::Atomic, &answer);
+        self.note(Operation::Atomic, edit_level(is_at_one), &answer);
+        if let Err(error) = &answer {
+            self.log_failure(tally, &Subject::of_edit(program, is_at_one), error);
+        }
+        self.weigh(tally.caller.as_ref(), &program.keys[0].key, || program.bytes());
         tally.answered(Operation::Atomic, edit_level(is_at_one));
         Some(answer)
     }
@@ -219,7 +233,8 @@ impl Dispatcher {
         let answer = self.coordinator.try_call(call, None, is_at_one, now)?;
         self.requests.begin(tally, call.keys[0].key.as_bytes());
         if let Err(error) = &answer {
-            self.requests.failed(Operation::Atomic, failure_label(error));
+            self.requests.failed_at(Operation::Atomic, edit_level(is_at_one), failure_label(error));
+            self.log_failure(tally, &Subject::of_edit(call, is_at_one), error);
         }
         tally.answered(Operation::Atomic, edit_level(is_at_one));
         Some(answer)
@@ -248,7 +263,10 @@ impl Dispatcher {
     pub(super) fn begin(&self, command: &Command, options: &RequestOptions, tally: &mut Tally) {
         match (command.operation(), command.key()) {
             (Some(Operation::Get), Some(key)) => self.begin_read(key.as_bytes(), options.consistency, tally),
-            (Some(_), Some(key)) => self.requests.begin(tally, key.as_bytes()),
+            (Some(_), Some(key)) => {
+                self.requests.begin(tally, key.as_bytes());
+                self.weigh(tally.caller.as_ref(), key, || command.payload_bytes());
+            }
             _ => {}
         }
     }
@@ -285,11 +303,12 @@ impl Dispatcher {
         };
         // What one owner alone answers is answered at the level that was asked for.
         let reached = answer.as_ref().ok().and_then(Reply::outcome).map(|outcome| outcome.reached);
-        tally.answered(
-            operation,
-            reached.or_else(|| self.level(command, options)).unwrap_or(Consistency::One),
-        );
-        self.note(operation, &answer);
+        let level = reached.or_else(|| self.level(command, options)).unwrap_or(Consistency::One);
+        tally.answered(operation, level);
+        self.note(operation, level, &answer);
+        if let Err(error) = &answer {
+            self.log_failure(tally, &Subject::of(command, options), error);
+        }
         Some(answer)
     }
 
@@ -303,7 +322,7 @@ impl Dispatcher {
     ) -> Option<Result<Reply, CoordinatorError>> {
         let (change, level) = (command.expiry_change()?, self.level(command, options)?);
         let answer = self.coordinator.try_expire(command.key()?, change, options, now)?.map(Reply::Performed);
-        self.note(Operation::Expire, &answer);
+        self.note(Operation::Expire, level, &answer);
         tally.answered(Operation::Expire, level);
         Some(answer)
     }
@@ -317,7 +336,7 @@ impl Dispatcher {
         took: Duration,
     ) {
         if let Some((operation, level)) = command.operation().zip(self.level(command, options)) {
-            self.note(operation, answer);
+            self.note(operation, level, answer);
             self.requests.waited(operation, level, took);
         }
     }
@@ -449,7 +468,7 @@ impl Dispatcher {
     }
 
     /// What has come of a request, before that is counted.
-    fn note(&self, operation: Operation, answer: &Result<Reply, CoordinatorError>) {
+    fn note(&self, operation: Operation, level: Consistency, answer: &Result<Reply, CoordinatorError>) {
         match answer {
             Ok(Reply::Value(reply)) => self.requests.read(operation, reply.value.is_some()),
             Ok(Reply::Queried(reply)) => self.requests.read(operation, !reply.is_miss),
@@ -457,7 +476,7 @@ impl Dispatcher {
                 self.requests.read(operation, found.value.is_some());
             }
             Ok(_) => {}
-            Err(error) => self.requests.failed(operation, failure_label(error)),
+            Err(error) => self.requests.failed_at(operation, level, failure_label(error)),
         }
     }
 }
@@ -497,7 +516,9 @@ impl Backend for Dispatcher {
     }
 
     fn tally(&self) -> Tally {
-        self.requests.tally()
+        let mut tally = self.requests.tally();
+        tally.caller.clone_from(&self.caller);
+        tally
     }
 
     fn level(&self, command: &Command, options: &RequestOptions) -> Option<Consistency> {
@@ -535,6 +556,10 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
         look: ValueReader<'_>,
     ) -> bool {
+        // A monitor sees the read where it becomes a command.
+        if self.monitored_caller().is_some() {
+            return false;
+        }
         let shown = self.coordinator.show_part((key, field), level, now, look);
         shown.map(|level| self.count_shown(key, level, tally)).is_some()
     }
@@ -596,7 +621,14 @@ impl Backend for Dispatcher {
     ) -> Result<Result<Reply, CoordinatorError>, Command> {
         self.begin(&command, options, tally);
         let known_time = if command.is_read() { None } else { self.coordinator.known_micros() };
-        self.try_begun(&command, options, (now, known_time), tally).ok_or(command)
+        if let Some(caller) = self.monitored_caller() {
+            self.show_to_monitors(caller, &command, now);
+        }
+        let Some(answer) = self.try_begun(&command, options, (now, known_time), tally) else {
+            return Err(command);
+        };
+        self.weigh_reply(&answer, || command.key().cloned());
+        Ok(answer)
     }
 
     fn conclude(&self, tally: &mut Tally) {

@@ -7,7 +7,8 @@ use shoal_proto::wire::{
     admin::v1::config_server::SERVICE_NAME as CONFIG, admin::v1::databases_server::SERVICE_NAME as DATABASES,
     admin::v1::members_server::SERVICE_NAME as MEMBERS, admin::v1::recovery_server::SERVICE_NAME as RECOVERY,
     admin::v1::tiers_server::SERVICE_NAME as TIERS, atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
-    collections::v1::collections_server::SERVICE_NAME as COLLECTIONS, kv::v1::kv_server::SERVICE_NAME as KV,
+    collections::v1::collections_server::SERVICE_NAME as COLLECTIONS,
+    diagnostics::v1::diagnostics_server::SERVICE_NAME as DIAGNOSTICS, kv::v1::kv_server::SERVICE_NAME as KV,
     leases::v1::leases_server::SERVICE_NAME as LEASES,
 };
 use std::{pin::pin, sync::Arc};
@@ -50,6 +51,7 @@ pub fn mount(
             .with_service_name(TIERS)
             .with_service_name(RECOVERY)
             .with_service_name(MEMBERS)
+            .with_service_name(DIAGNOSTICS)
             .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
     };
     match (reflection().build_v1(), reflection().build_v1alpha()) {
@@ -65,8 +67,20 @@ pub fn mount(
 
 /// Follows whether the node is ready.
 async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: CancellationToken) {
-    let services =
-        [WHOLE, KV, ATOMIC, LEASES, COLLECTIONS, ADMIN, CONFIG, DATABASES, TIERS, RECOVERY, MEMBERS];
+    let services = [
+        WHOLE,
+        KV,
+        ATOMIC,
+        LEASES,
+        COLLECTIONS,
+        ADMIN,
+        CONFIG,
+        DATABASES,
+        TIERS,
+        RECOVERY,
+        MEMBERS,
+        DIAGNOSTICS,
+    ];
     let set = async |status| {
         for service in services {
             reporter.set_service_status(service, status).await;

@@ -3,6 +3,7 @@
 mod change;
 mod checks;
 mod databases;
+mod history;
 mod notices;
 mod outages;
 mod recent;
@@ -10,6 +11,7 @@ mod scrape;
 mod survey;
 mod symptoms;
 mod tiers;
+mod traffic;
 
 use crate::{
     admin::{
@@ -18,7 +20,7 @@ use crate::{
         WorkerStatus,
     },
     coordinator::{Hints, HotSpots},
-    diagnosis::Diagnosis,
+    diagnosis::{Diagnosis, traffic::Moment, wire::NodeTraffic},
     failover::Failover,
     frontend::resp::RespCounters,
     limits,
@@ -26,10 +28,12 @@ use crate::{
     quota::Quotas,
     region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
+    request_log::Samples,
     timekeeper::Timekeeper,
     tls::Tls,
     workers::Workers,
 };
+use bytes::Bytes;
 use checks::stop_risk;
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -37,6 +41,7 @@ use futures::{
     stream::BoxStream,
 };
 use parking_lot::Mutex;
+use prost::Message as _;
 use shoal_membership::{
     Addresses, Cluster, ClusterView, NodeInfo,
     gossip::GossipCounters,
@@ -45,7 +50,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
-use shoal_peer::message::Symptoms;
+use shoal_peer::message::{Period, Symptoms};
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -76,6 +81,8 @@ pub(crate) struct NodeFacts {
     gateways: Survey<BTreeMap<NodeId, NodeReport>>,
     tiers: Survey<BTreeMap<NodeId, TierStats>>,
     symptoms: Survey<Vec<(NodeId, Symptoms)>>,
+    traffic: Survey<Vec<(NodeId, Bytes)>>,
+    periods: Survey<Vec<(NodeId, Vec<Period>)>>,
 }
 
 /// What there is to read of a node.
@@ -107,6 +114,8 @@ struct Pulse {
     load: Load,
     hot_keys: Vec<HotKey>,
     recent: recent::Recent,
+    history: history::History,
+    samples: Samples,
     down_since: Vec<(NodeId, Duration)>,
 }
 
@@ -122,6 +131,8 @@ impl NodeFacts {
             gateways: Survey::default(),
             tiers: Survey::default(),
             symptoms: Survey::default(),
+            traffic: Survey::default(),
+            periods: Survey::default(),
         }
     }
 
@@ -171,10 +182,13 @@ impl NodeFacts {
                 }
             }
             let counts = self.counts();
+            let (total, passed) = (requests.total(), now.duration_since(before));
             let mut pulse = self.pulse.lock();
+            pulse.history.note(self.parts.local.now(), passed, total, || requests.by_level());
+            pulse.samples = requests.log().tick(passed);
             pulse.recent.note(counts);
             pulse.down_since = outages.down_since();
-            pulse.load.note(now.duration_since(self.started), requests.total());
+            pulse.load.note(now.duration_since(self.started), total);
             pulse.hot_keys = hot_keys;
             before = now;
         }
@@ -189,6 +203,14 @@ impl NodeFacts {
 impl Reporter for NodeFacts {
     fn symptoms(&self) -> Symptoms {
         self.own_symptoms()
+    }
+
+    fn encoded_traffic(&self) -> Vec<u8> {
+        self.own_traffic().encode_to_vec()
+    }
+
+    fn periods(&self) -> Vec<Period> {
+        self.pulse.lock().history.periods()
     }
 
     fn report(&self) -> NodeReport {
@@ -340,6 +362,14 @@ impl ClusterInfo for NodeFacts {
 
     fn diagnosis(&self) -> BoxFuture<'_, Option<Diagnosis>> {
         Box::pin(async { Some(Diagnosis::of(&self.facts().await)) })
+    }
+
+    fn traffic(&self) -> BoxFuture<'_, Vec<NodeTraffic>> {
+        Box::pin(self.survey_traffic())
+    }
+
+    fn history(&self) -> BoxFuture<'_, Vec<Moment>> {
+        Box::pin(self.survey_history())
     }
 
     fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {

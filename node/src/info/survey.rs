@@ -9,6 +9,7 @@ use futures::{
     future::{BoxFuture, Shared, join_all},
 };
 use parking_lot::Mutex;
+use shoal_peer::message::Call;
 use shoal_proto::types::{NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::mpsc, time::Instant};
@@ -59,4 +60,15 @@ pub(super) async fn ask_gateways(peers: Arc<Peers>, gateways: Vec<NodeId>) -> BT
     let mut reports = BTreeMap::new();
     reports.extend(join_all(gateways.into_iter().map(ask)).await.into_iter().flatten());
     reports
+}
+
+/// The replies of those of `nodes` that know the call, and answer in time.
+pub(super) async fn call_each<C: Call>(
+    peers: Arc<Peers>,
+    nodes: Vec<NodeId>,
+    call: C,
+) -> Vec<(NodeId, C::Reply)> {
+    let replies = join_all(nodes.iter().map(|node| peers.ask(node, call.clone(), limits::REPORT_TIMEOUT)));
+    let replies = replies.await;
+    nodes.into_iter().zip(replies).filter_map(|(node, reply)| Some((node, reply.ok()?))).collect()
 }

@@ -1,16 +1,11 @@
 //! Gathers the facts of a diagnosis. Other nodes are asked only when an operator asks this one.
 
-use super::{NodeFacts, Parts, recent::Counts};
+use super::{NodeFacts, Parts, recent::Counts, survey::call_each};
 use crate::{
     admin::{ClusterInfo as _, NodeStatus},
     diagnosis::{Facts, Node},
-    limits,
-    replica::Peers,
 };
-use futures::future::join_all;
 use shoal_peer::message::{GetSymptoms, Symptoms};
-use shoal_proto::types::NodeId;
-use std::sync::Arc;
 
 impl NodeFacts {
     pub(super) fn counts(&self) -> Counts {
@@ -35,7 +30,8 @@ impl NodeFacts {
 
     pub(super) async fn facts(&self) -> Facts {
         let Parts { cluster, peers, .. } = &self.parts;
-        let mut told = self.symptoms.answers(ask(peers.clone(), self.living_others(|_| true))).await;
+        let mut told =
+            self.symptoms.answers(call_each(peers.clone(), self.living_others(|_| true), GetSymptoms)).await;
         let (view, down_since) = (cluster.view(), self.pulse.lock().down_since.clone());
         told.push((view.me().clone(), self.own_symptoms()));
         let node = |NodeStatus { info, member, live, owned_vnodes }| {
@@ -65,13 +61,4 @@ impl NodeFacts {
             keys_without_quorum: self.keys_without_quorum(),
         }
     }
-}
-
-/// Those of `nodes` that know the call, and answer in time.
-async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> Vec<(NodeId, Symptoms)> {
-    let ask = async |node: NodeId| {
-        let symptoms = peers.ask(&node, GetSymptoms, limits::REPORT_TIMEOUT).await.ok()?;
-        Some((node, symptoms))
-    };
-    join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
 }

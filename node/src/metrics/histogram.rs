@@ -19,7 +19,7 @@ use thread_local::ThreadLocal;
 
 /// Upper bounds of the buckets, inclusive, in microseconds: 5 µs to 10 s, so that the targets of 1 ms and 10 ms are among
 /// them. One more bucket takes what is slower.
-const BOUNDS: [u64; 20] = [
+pub(crate) const BOUNDS: [u64; 20] = [
     5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000,
 ];
@@ -69,7 +69,7 @@ impl Histogram {
         self.counts().iter().sum()
     }
 
-    fn counts(&self) -> [u64; BOUNDS.len() + 1] {
+    pub(super) fn counts(&self) -> [u64; BOUNDS.len() + 1] {
         let mut counts = [0; _];
         let parts = self.0.iter();
         // Most histograms are never used, and even an empty walk looks at every group of threads.

@@ -18,12 +18,14 @@ mod thread_counter;
 
 pub use connections::{Connections, Ending, Place};
 pub use handshakes::{HandshakeFailure, SecuredFrontend};
+pub(crate) use histogram::BOUNDS;
 pub use histogram::Histogram;
 pub(crate) use load::Load;
 pub(crate) use process::cpu_seconds;
 pub use process::resident_bytes;
 pub use refusals::{FrontendRefusals, Refused};
 pub use regions::RegionDurations;
+pub(crate) use requests::LevelCounts;
 #[expect(deprecated, reason = "programs of the first release use these names")]
 pub use requests::{DoorName, DoorRequests};
 pub use requests::{Failure, FrontendName, FrontendRequests, Operation, Requests, Tally};

@@ -6,10 +6,14 @@
 
 use super::{
     ThreadCounter,
-    histogram::Histogram,
+    histogram::{BOUNDS, Histogram},
     table::{Labels, Table},
 };
-use crate::{hot_keys::HotKeys, limits};
+use crate::{
+    hot_keys::HotKeys,
+    limits,
+    request_log::{Caller, RequestLog},
+};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeMetric, MetricEncoder},
@@ -114,11 +118,23 @@ struct Counts {
     durations: Table<Histogram>,
     /// By frontend, operation and failure.
     failures: Table<Counter>,
+    /// By frontend and level. The released metric has no label for the level.
+    failed_levels: [[AtomicU64; LEVELS]; FRONTENDS.len()],
+    log: Arc<RequestLog>,
     reads: Reads,
     /// Sampled keys. Taken by one request in [`SAMPLED`], which does without if it would have to wait.
     hot_keys: Mutex<HotKeys>,
     /// Tallies begun, so that each begins its sample elsewhere.
     tallies: ThreadCounter,
+}
+
+/// The requests of one frontend at one level.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LevelCounts {
+    pub(crate) protocol: &'static str,
+    pub(crate) level: Consistency,
+    pub(crate) errors: u64,
+    pub(crate) durations: [u64; BOUNDS.len() + 1],
 }
 
 impl Requests {
@@ -151,7 +167,8 @@ impl Requests {
         registry.register("request_errors", "Requests answered with an error", failures.clone());
         let hot_keys = Mutex::new(HotKeys::new(limits::HOT_KEYS, limits::HOT_KEY_BYTES));
         let (reads, tallies) = (Reads::default(), ThreadCounter::default());
-        Self(Arc::new(Counts { durations, failures, reads, hot_keys, tallies }))
+        let (failed_levels, log) = Default::default();
+        Self(Arc::new(Counts { durations, failures, failed_levels, log, reads, hot_keys, tallies }))
     }
 
     /// Those of one frontend.
@@ -170,6 +187,27 @@ impl Requests {
     #[must_use]
     pub fn total(&self) -> u64 {
         self.0.durations.iter().map(|(_, histogram)| histogram.count()).sum()
+    }
+
+    pub(crate) fn log(&self) -> &RequestLog {
+        &self.0.log
+    }
+
+    /// The counts of those frontends and levels that have had requests.
+    pub(crate) fn by_level(&self) -> Vec<LevelCounts> {
+        let counts = |frontend: usize, level: Consistency| {
+            let mut durations = [0; _];
+            for operation in 0..OPERATIONS.len() {
+                let part =
+                    self.0.durations.at(frontend * KINDS + operation * LEVELS + level as usize).counts();
+                durations.iter_mut().zip(part).for_each(|(sum, count)| *sum += count);
+            }
+            let errors = self.0.failed_levels[frontend][level as usize].load(Relaxed);
+            LevelCounts { protocol: FRONTENDS[frontend], level, errors, durations }
+        };
+        let all = (0..FRONTENDS.len())
+            .flat_map(|frontend| Consistency::LEVELS.map(|level| counts(frontend, level)));
+        all.filter(|it| it.durations.iter().any(|count| *count > 0)).collect()
     }
 
     /// How many have failed through no fault of their client.
@@ -267,14 +305,31 @@ pub struct Tally {
     since: Option<Instant>,
     /// Requests until the next sample.
     unsampled: u32,
+    /// Whose requests they are.
+    pub(crate) caller: Option<Arc<Caller>>,
 }
 
 impl FrontendRequests {
+    #[inline]
+    pub(crate) fn log(&self) -> &Arc<RequestLog> {
+        &self.counts.log
+    }
+
+    pub(crate) fn protocol(&self) -> &'static str {
+        FRONTENDS[self.frontend]
+    }
+
     /// A tally for one connection, or for one call.
     #[must_use]
     pub fn tally(&self) -> Tally {
         let begun = self.counts.tallies.next();
-        Tally { answered: [0; KINDS], kinds: 0, since: None, unsampled: (begun % u64::from(SAMPLED)) as u32 }
+        Tally {
+            answered: [0; KINDS],
+            kinds: 0,
+            since: None,
+            unsampled: (begun % u64::from(SAMPLED)) as u32,
+            caller: None,
+        }
     }
 
     /// How many requests for an operation were answered, at this frontend and all others.
@@ -293,12 +348,18 @@ impl FrontendRequests {
         }
         match tally.unsampled.checked_sub(1) {
             Some(left) => tally.unsampled = left,
-            None => {
-                tally.unsampled = SAMPLED - 1;
-                if let Some(mut hot_keys) = self.counts.hot_keys.try_lock() {
-                    hot_keys.observe(key, SAMPLED);
-                }
-            }
+            None => self.sample(tally, key),
+        }
+    }
+
+    #[inline(never)]
+    fn sample(&self, tally: &mut Tally, key: &[u8]) {
+        tally.unsampled = SAMPLED - 1;
+        if let Some(mut hot_keys) = self.counts.hot_keys.try_lock() {
+            hot_keys.observe(key, SAMPLED);
+        }
+        if let Some(caller) = &tally.caller {
+            self.counts.log.sample(caller, key, SAMPLED);
         }
     }
 
@@ -347,6 +408,12 @@ impl FrontendRequests {
     /// Notes an error, before its request is counted.
     pub fn failed(&self, operation: Operation, failure: Failure) {
         self.counts.failures.at(failure_row(self.frontend, operation) + failure as usize).inc();
+    }
+
+    /// The same for a request of this `level`.
+    pub(crate) fn failed_at(&self, operation: Operation, level: Consistency, failure: Failure) {
+        self.failed(operation, failure);
+        self.counts.failed_levels[self.frontend][level as usize].fetch_add(1, Relaxed);
     }
 
     /// Notes whether a read found a value, before it is counted. A `get` that did need not be noted.

@@ -181,6 +181,10 @@ impl LocalReplica {
                 Reply::NoteResume(self.vnodes.standing.lock().starts.note(&self.cluster.view(), call))
             }
             Request::GetSymptoms(_) => Reply::GetSymptoms(self.reporter.get()?.upgrade()?.symptoms()),
+            Request::GetTraffic(_) => {
+                Reply::GetTraffic(self.reporter.get()?.upgrade()?.encoded_traffic().into())
+            }
+            Request::GetHistory(_) => Reply::GetHistory(self.reporter.get()?.upgrade()?.periods()),
             Request::GetUnsaved(_) => Reply::GetUnsaved(
                 self.ring.save_error().map(|cause| (self.ring.record().map_or(0, |it| it.epoch()), cause)),
             ),

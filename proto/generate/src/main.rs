@@ -7,7 +7,7 @@ use anyhow::Result;
 use prost::Message as _;
 use std::{collections::BTreeMap, fs, path::Path};
 
-const PROTOS: [&str; 9] = [
+const PROTOS: [&str; 10] = [
     "ring.proto",
     "replica.proto",
     "region.proto",
@@ -17,6 +17,7 @@ const PROTOS: [&str; 9] = [
     "leases.proto",
     "collections.proto",
     "admin.proto",
+    "diagnostics.proto",
 ];
 
 /// The message that is not generated, and what stands for it.

@@ -64,7 +64,7 @@ const LATENCY: &[Command] = &[
 
 const SLOWLOG: &[Command] = &[
     Command::node("SLOWLOG|GET", -2, Handler::SlowLog)
-        .doc("[count]", "Returns the latest commands that took 10 ms or more, by default 10")
+        .doc("[count [DETAILS]]", "Returns the latest requests that took 10 ms or more, by default 10")
         .flags(ADMIN | ANY_TIME),
     Command::node("SLOWLOG|LEN", 2, Handler::SlowLog).doc("", "Counts the entries").flags(ADMIN | ANY_TIME),
     Command::node("SLOWLOG|RESET", 2, Handler::SlowLog).doc("", "Clears the entries").flags(ADMIN | ANY_TIME),

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     message::{
-        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Progress, Standing, Symptoms,
-        Walk,
+        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, Progress, Standing,
+        Symptoms, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -197,6 +197,7 @@ structs! {
     Progress { caught_up, missing, missing_in }
     OldValue { key, part, is_collection, expires_at }
     LastUse { tag, stamp, is_dead, at }
+    Period { start_ms, errors, durations }
     Standing { takes_clients, standalone, sentinel }
     Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
 }

@@ -83,6 +83,8 @@ mod tests {
                     | Request::NoteResume(_)
                     | Request::GetUnsaved(_)
                     | Request::GetSymptoms(_)
+                    | Request::GetTraffic(_)
+                    | Request::GetHistory(_)
             ) {
                 assert_eq!(from_answer(&request, to_answer(None)), Err(PeerError::UnknownCall));
             } else {

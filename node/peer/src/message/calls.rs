@@ -1,8 +1,8 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
 use super::{
-    Absent, Call, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Progress, Standing, Symptoms,
-    Walk,
+    Absent, Call, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, Progress, Standing,
+    Symptoms, Walk,
 };
 use crate::{
     batch::{Packed, Source},
@@ -180,6 +180,10 @@ calls! {
     82 GetUnsaved -> Option<(u64, String)>;
     /// What is wrong with the node, for an operator who asks another one.
     83 GetSymptoms -> Symptoms;
+    /// The message `Traffic` of `diagnostics.proto`, encoded. The node then samples its callers for a while.
+    84 GetTraffic -> Bytes;
+    /// The node's requests of the last minutes.
+    85 GetHistory -> Vec<Period>;
 }
 
 /// What clients subscribe to.

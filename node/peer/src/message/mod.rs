@@ -12,7 +12,7 @@ mod walks;
 
 pub use calls::*;
 pub use claims::{Claim, Grant};
-pub use replies::{Absent, Capacity, LastUse, OldValue, Progress, Standing, Symptoms};
+pub use replies::{Absent, Capacity, LastUse, OldValue, Period, Progress, Standing, Symptoms};
 pub use walks::{Changes, Entries, Walk};
 
 use crate::batch::Packed;

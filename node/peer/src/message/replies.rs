@@ -99,3 +99,14 @@ pub struct Symptoms {
     /// Those that it has refused for their cluster.
     pub other_cluster: u64,
 }
+
+/// The requests that a node has coordinated within a few seconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Period {
+    /// In the cluster's time.
+    pub start_ms: u64,
+    /// How many have failed.
+    pub errors: u64,
+    /// How many lie in each bucket of the metric of their durations.
+    pub durations: Vec<u64>,
+}

@@ -81,6 +81,11 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             GetSymptoms.into(),
             Reply::GetSymptoms(Symptoms { notice: Some("waits".into()), requests: 1, ..Symptoms::default() }),
         ),
+        (GetTraffic.into(), Reply::GetTraffic("traffic".into())),
+        (
+            GetHistory.into(),
+            Reply::GetHistory(vec![Period { start_ms: 5_000, errors: 1, durations: vec![0, 2] }]),
+        ),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

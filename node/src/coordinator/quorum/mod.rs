@@ -30,7 +30,7 @@ mod read_sampling;
 mod samples;
 mod write;
 
-pub(crate) use batch::{Batch, Ending, Job, Kind};
+pub(crate) use batch::{Batch, Ending, Job, Kind, TraceEvent};
 pub(super) use batch::{Found, StoppingLeader, Written};
 pub(super) use delivery::{Deliveries, is_late};
 pub(super) use first_owner::{EditedSlots, read_first_by};

@@ -235,6 +235,11 @@ impl Read {
         with_payload
     }
 
+    /// The owners that were asked, and have not answered.
+    pub(super) fn unheard(&self) -> Places {
+        self.unheard
+    }
+
     /// Counts an owner whose answer will not come.
     #[inline]
     pub(super) fn fail(&mut self, place: usize) {

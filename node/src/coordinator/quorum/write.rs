@@ -239,6 +239,11 @@ impl Write {
         self.stored & self.leader != 0 && !self.is_repeat
     }
 
+    /// The targets that have neither taken nor refused it.
+    pub(super) fn unheard(&self) -> Places {
+        self.quorums.targets() & !(self.stored | self.failed)
+    }
+
     pub(super) fn quorums(&self) -> Quorums {
         self.quorums
     }

@@ -1,9 +1,11 @@
 //! Runs the plain reads and writes of a frontend in [`Batch`]es, and counts them.
 
-use super::{Answered, Dispatcher, Waiting};
+use super::{Answered, Dispatcher, Waiting, logging::job_name};
 use crate::{
-    coordinator::{Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply, is_dump},
-    frontend::{Command, Reply, error_map::failure_label},
+    coordinator::{
+        Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply, TraceEvent, is_dump,
+    },
+    frontend::{Backend as _, Command, Reply, error_map::failure_label},
     limits,
     metrics::Operation,
 };
@@ -56,6 +58,25 @@ impl Dispatcher {
         self.take_reply(&mut self.coordinator.run(key, job, options).await, 0)
     }
 
+    /// Runs a plain read or write, and returns its steps too.
+    pub(in crate::frontend) async fn trace(
+        &self,
+        command: Command,
+        options: &RequestOptions,
+    ) -> (Result<Reply, CoordinatorError>, Vec<TraceEvent>) {
+        if let Some(caller) = self.monitored_caller() {
+            self.show_to_monitors(caller, &command, self.now());
+        }
+        let Ok((key, job)) = self.job_of(command) else {
+            return (
+                Err(CoordinatorError::Invalid("only plain reads and writes have a trace".into())),
+                Vec::new(),
+            );
+        };
+        let mut batch = self.coordinator.run_traced(key, job, options).await;
+        (self.take_reply(&mut batch, 0), batch.into_trace().await)
+    }
+
     /// Runs commands that were handed back side by side: plain reads and writes in batches. Answers come as they are known.
     pub fn execute_each(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
         let dispatcher = self.clone();
@@ -103,14 +124,19 @@ impl Dispatcher {
         let kind = batch.kind(number);
         self.note_ending(batch, number);
         self.requests.waited(kind.operation(), batch.level(number), batch.elapsed());
-        match kind {
+        if let Some(caller) = &self.caller {
+            self.log_job(batch, number, job_name(batch, number), || caller.clone());
+        }
+        let answer = match kind {
             Kind::Get | Kind::GetAndExpire => batch.got(number).map(Reply::Value),
             Kind::Edit => batch.queried(number).map(|reply| Reply::Performed(reply.output)),
             Kind::Query => batch.queried(number).map(Reply::Queried),
             Kind::Set => batch.existed(number).map(|it| Reply::Stored(SetReply { outcome: it.outcome })),
             Kind::Delete => batch.existed(number).map(Reply::Deleted),
             Kind::Exists | Kind::Expire => batch.existed(number).map(Reply::Touched),
-        }
+        };
+        self.weigh_reply(&answer, || Some(batch.key(number)));
+        answer
     }
 
     /// Counts all requests of a batch, which have ended.
@@ -130,7 +156,9 @@ impl Dispatcher {
     #[inline]
     fn note_ending(&self, batch: &Batch<'_>, number: usize) {
         match (batch.kind(number), batch.error(number)) {
-            (kind, Some(error)) => self.requests.failed(kind.operation(), failure_label(error)),
+            (kind, Some(error)) => {
+                self.requests.failed_at(kind.operation(), batch.level(number), failure_label(error))
+            }
             (Kind::Edit | Kind::Set | Kind::Delete | Kind::Expire, None) => {}
             (kind, None) => self.requests.read(kind.operation(), batch.has_found(number)),
         }

@@ -30,6 +30,11 @@ pub(in crate::frontend) fn failure(error: &CoordinatorError) -> Failure {
 /// | `BadRequest` | the field that is wrong: see [`fault`] |
 /// | `PreconditionFailure` | a tag ahead of the clock, or one that the level does not keep |
 pub(in crate::frontend) fn status(error: &CoordinatorError) -> Status {
+    status_with_names(error, "")
+}
+
+/// The same, and its message says who is [`missing`](crate::frontend::Dispatcher::missing).
+pub(in crate::frontend) fn status_with_names(error: &CoordinatorError, missing: &str) -> Status {
     let kind = kind(error);
     let mut details = vec![info(kind, facts(error))];
     match error {
@@ -42,7 +47,7 @@ pub(in crate::frontend) fn status(error: &CoordinatorError) -> Status {
         }
         _ => {}
     }
-    Status::with_error_details_vec(code(kind), error.to_string(), details)
+    Status::with_error_details_vec(code(kind), format!("{error}{missing}"), details)
 }
 
 /// The status of a failed atomic operation, which has a number where a write has a tag.

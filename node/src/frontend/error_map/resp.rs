@@ -1,10 +1,6 @@
 //! What each protocol says for what the coordinator could not do.
 
-use crate::{
-    coordinator::{Coordinator, CoordinatorError},
-    diagnosis::names,
-};
-use shoal_proto::types::Key;
+use crate::coordinator::CoordinatorError;
 
 /// Added where a write was sent to some owners but its level was not met.
 const MAYBE: &str = "; the write may still take effect";
@@ -54,21 +50,10 @@ pub fn resp_error(error: &CoordinatorError) -> String {
     }
 }
 
-/// [`resp_error`], where `NOQUORUM` names the missing owners of `key`, or without one all missing members. The released error
-/// has no field for them.
-#[cold]
-pub(in crate::frontend) fn resp_error_with_names(
-    error: &CoordinatorError,
-    coordinator: &Coordinator,
-    key: Option<&Key>,
-) -> String {
+/// [`resp_error`], where `NOQUORUM` says who is [`missing`](crate::frontend::Dispatcher::missing).
+pub(in crate::frontend) fn resp_error_with_names(error: &CoordinatorError, missing: &str) -> String {
     let CoordinatorError::Unavailable { maybe, .. } = error else { return resp_error(error) };
-    let missing = coordinator.missing_members(key);
-    if missing.is_empty() {
-        return resp_error(error);
-    }
-    let who = if key.is_some() { "owners" } else { "members" };
-    format!("NOQUORUM {error}; missing {who}: {}{}", names(&missing), if *maybe { MAYBE } else { "" })
+    format!("NOQUORUM {error}{missing}{}", if *maybe { MAYBE } else { "" })
 }
 
 #[cfg(test)]

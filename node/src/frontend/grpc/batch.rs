@@ -2,9 +2,9 @@
 
 use super::translate::{Fault, expiry, key, options};
 use crate::coordinator::{CoordinatorError, RequestOptions};
-use crate::frontend::{Command, Reply, Translated, error_map};
+use crate::frontend::{Command, Dispatcher, Reply, Translated, error_map};
 use crate::limits;
-use shoal_proto::types::{Tag, UnixMillis, Value};
+use shoal_proto::types::{Key, Tag, UnixMillis, Value};
 use shoal_proto::wire::kv::v1 as kv;
 
 type ItemResult = Result<Reply, CoordinatorError>;
@@ -46,34 +46,68 @@ fn common(
 
 // ---- answers ----
 
-pub(super) fn got(answer: ItemResult) -> kv::batch_get_response::Item {
+pub(super) fn keys(operations: &[Translated]) -> Vec<Option<Key>> {
+    operations.iter().map(|operation| operation.as_ref().ok()?.0.key().cloned()).collect()
+}
+
+/// Makes an `item` of each answer. A failure names the missing owners of its key.
+pub(super) fn items<T>(
+    dispatcher: &Dispatcher,
+    answers: Vec<ItemResult>,
+    keys: &[Option<Key>],
+    item: fn(Result<Reply, kv::Failure>) -> T,
+) -> Vec<T> {
+    let each = answers.into_iter().zip(keys);
+    each.map(|(answer, key)| item(answer.map_err(|error| failure(dispatcher, &error, key.as_ref()))))
+        .collect()
+}
+
+fn failure(dispatcher: &Dispatcher, error: &CoordinatorError, key: Option<&Key>) -> kv::Failure {
+    kv::Failure { message: format!("{error}{}", dispatcher.missing(error, key)), ..error_map::failure(error) }
+}
+
+/// The result of one operation of a pipeline. A failure names the missing owners of its `key`.
+pub(super) fn result(
+    dispatcher: &Dispatcher,
+    id: u64,
+    answer: ItemResult,
+    key: Option<&Key>,
+) -> kv::OperationResult {
+    let Err(error) = &answer else { return super::translate::result(id, answer) };
+    kv::OperationResult {
+        id,
+        result: Some(kv::operation_result::Result::Failure(failure(dispatcher, error, key))),
+    }
+}
+
+pub(super) fn got(answer: Result<Reply, kv::Failure>) -> kv::batch_get_response::Item {
     use kv::batch_get_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Value(reply)) => {
             reply.try_into().map_or_else(|error| Result::Failure(error_map::failure(&error)), Result::Answer)
         }
         Ok(_) => Result::Failure(mismatch()),
-        Err(error) => Result::Failure(error_map::failure(&error)),
+        Err(failure) => Result::Failure(failure),
     };
     Item { result: Some(result) }
 }
 
-pub(super) fn stored(answer: ItemResult) -> kv::batch_set_response::Item {
+pub(super) fn stored(answer: Result<Reply, kv::Failure>) -> kv::batch_set_response::Item {
     use kv::batch_set_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Stored(reply)) => Result::Answer(reply.into()),
         Ok(_) => Result::Failure(mismatch()),
-        Err(error) => Result::Failure(error_map::failure(&error)),
+        Err(failure) => Result::Failure(failure),
     };
     Item { result: Some(result) }
 }
 
-pub(super) fn deleted(answer: ItemResult) -> kv::batch_delete_response::Item {
+pub(super) fn deleted(answer: Result<Reply, kv::Failure>) -> kv::batch_delete_response::Item {
     use kv::batch_delete_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Deleted(reply)) => Result::Answer(reply.into()),
         Ok(_) => Result::Failure(mismatch()),
-        Err(error) => Result::Failure(error_map::failure(&error)),
+        Err(failure) => Result::Failure(failure),
     };
     Item { result: Some(result) }
 }

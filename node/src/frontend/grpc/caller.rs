@@ -1,6 +1,7 @@
 //! Who keeps a pipeline open: what its operations ask for, and what it may do.
 
 use super::{
+    batch,
     pipeline::{Begun, Worker},
     session::{self, Visit},
     translate,
@@ -101,12 +102,13 @@ impl Worker for Caller {
     fn ask(&self, operations: Vec<Waiting>) -> Self::Results {
         let (mut asked, mut commands) = (Vec::with_capacity(operations.len()), Vec::new());
         for (place, Waiting { id, visit, command, options }) in operations.into_iter().enumerate() {
-            asked.push((id, visit));
+            asked.push((id, visit, command.key().cloned()));
             commands.push((place, command, options));
         }
+        let dispatcher = self.dispatcher.clone();
         let told = self.dispatcher.execute_each(commands).map(move |(place, answer)| {
-            let (id, visit) = &mut asked[place];
-            session::tell(visit.take(), translate::result(*id, answer))
+            let (id, visit, key) = &mut asked[place];
+            session::tell(visit.take(), batch::result(&dispatcher, *id, answer, key.as_ref()))
         });
         told.boxed()
     }

@@ -1,7 +1,7 @@
 //! The service `Config`.
 
 use super::{GrpcFrontend, deadline, translate};
-use crate::{auth::Scope, diagnosis, frontend::error_map, operations::ConfigChange};
+use crate::{auth::Scope, frontend::error_map, operations::ConfigChange};
 use shoal_proto::{
     types::Quota,
     wire::admin::v1::{self as admin, change_config_request::Change, config_server::Config},
@@ -15,14 +15,6 @@ impl Config for GrpcFrontend {
         request: Request<admin::GetConfigRequest>,
     ) -> Result<Response<admin::GetConfigResponse>, Status> {
         self.caller(&request, Scope::Read)?;
-        if request.get_ref().setting.as_deref() == Some(diagnosis::SETTING)
-            && let Some(found) = self.info.diagnosis().await
-        {
-            let value = serde_json::to_string(&found).map_err(|error| Status::internal(error.to_string()))?;
-            let settings =
-                vec![admin::SettingValue { name: diagnosis::SETTING.into(), value, cluster_wide: false }];
-            return Ok(Response::new(admin::GetConfigResponse { settings, quotas: Vec::new() }));
-        }
         let settings = self.dispatcher.config_editor().live.sources(request.get_ref().setting.as_deref());
         let settings = settings.map_err(|why| error_map::fault("setting", why))?.into_iter();
         let settings =

@@ -18,7 +18,7 @@ use shoal_proto::{
         leases::v1::{self as wire, acquire_response::State, leases_server::Leases},
     },
 };
-use std::{borrow::Cow, time::Duration};
+use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
@@ -88,7 +88,7 @@ impl Leases for GrpcFrontend {
 
 impl GrpcFrontend {
     /// The frontend for a caller that may write, its message, and how long it waits.
-    fn lease_request<T>(&self, request: Request<T>) -> Result<(Cow<'_, Self>, T, Option<Duration>), Status> {
+    fn lease_request<T>(&self, request: Request<T>) -> Result<(Self, T, Option<Duration>), Status> {
         let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         Ok((service, request.into_inner(), patience))

@@ -11,6 +11,7 @@ mod config;
 mod copies;
 mod databases;
 mod deadline;
+mod diagnostics;
 mod explain;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
@@ -42,7 +43,7 @@ use shoal_proto::wire::admin::v1::{
 };
 use shoal_proto::wire::kv::v1 as kv;
 use shoal_proto::wire::kv::v1::kv_server::Kv;
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -92,13 +93,17 @@ impl GrpcFrontend {
     }
 
     /// The frontend for one call on keys. It holds each command to the caller's permissions and levels, and to quotas.
-    fn serving<T>(&self, request: &Request<T>, scope: Scope) -> Result<Cow<'_, Self>, Status> {
+    fn serving<T>(&self, request: &Request<T>, scope: Scope) -> Result<Self, Status> {
         let identity = access::caller(&self.gate, request, scope)?;
-        Ok(if identity.is_plain() {
-            Cow::Borrowed(self)
-        } else {
-            Cow::Owned(Self { checked: Some(identity), ..self.clone() })
-        })
+        let dispatcher = self.dispatcher_for(request, &identity);
+        Ok(Self { dispatcher, checked: Some(identity).filter(|it| !it.is_plain()), ..self.clone() })
+    }
+
+    /// The dispatcher that logs requests as those of this call's client.
+    fn dispatcher_for<T>(&self, request: &Request<T>, identity: &Identity) -> Dispatcher {
+        let address = request.remote_addr().map(|address| address.to_string().into()).unwrap_or_default();
+        let agent = request.metadata().get("user-agent").map(|agent| agent.as_bytes());
+        self.dispatcher.for_caller(address, identity.name(), agent.unwrap_or_default())
     }
 
     fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Status> {
@@ -125,9 +130,16 @@ impl GrpcFrontend {
         match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => Ok(answer),
             Err(command) => {
+                let key = command.key().cloned();
                 let running =
                     self.dispatcher.spawn("grpc", async move |it| it.execute(command, &options).await);
-                running.await.map_err(|_| Status::internal("the request was aborted"))
+                match running.await.map_err(|_| Status::internal("the request was aborted"))? {
+                    Err(error @ CoordinatorError::Unavailable { .. }) => Err(error_map::status_with_names(
+                        &error,
+                        &self.dispatcher.missing(&error, key.as_ref()),
+                    )),
+                    answer => Ok(answer),
+                }
             }
         }
     }
@@ -241,9 +253,10 @@ impl Kv for GrpcFrontend {
         let token = request.session.take();
         let mut operations = batch::get(request)?;
         let visit = session::join_all(token, &mut operations)?;
+        let keys = batch::keys(&operations);
         let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
-        let items = answers.into_iter().map(batch::got).collect();
+        let items = batch::items(&self.dispatcher, answers, &keys, batch::got);
         Ok(Response::new(kv::BatchGetResponse { items, session }))
     }
 
@@ -257,9 +270,10 @@ impl Kv for GrpcFrontend {
         let token = request.session.take();
         let mut operations = batch::set(request, self.dispatcher.now())?;
         let visit = session::join_all(token, &mut operations)?;
+        let keys = batch::keys(&operations);
         let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
-        let items = answers.into_iter().map(batch::stored).collect();
+        let items = batch::items(&self.dispatcher, answers, &keys, batch::stored);
         Ok(Response::new(kv::BatchSetResponse { items, session }))
     }
 
@@ -273,9 +287,10 @@ impl Kv for GrpcFrontend {
         let token = request.session.take();
         let mut operations = batch::delete(request)?;
         let visit = session::join_all(token, &mut operations)?;
+        let keys = batch::keys(&operations);
         let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
-        let items = answers.into_iter().map(batch::deleted).collect();
+        let items = batch::items(&self.dispatcher, answers, &keys, batch::deleted);
         Ok(Response::new(kv::BatchDeleteResponse { items, session }))
     }
 
@@ -286,7 +301,7 @@ impl Kv for GrpcFrontend {
         let caller = access::caller(&self.gate, &request, Scope::Read)?;
         // One message on its way is enough: what is done meanwhile travels together in the next.
         let (replies, stream) = mpsc::channel(1);
-        let worker = Caller::new(self.dispatcher.clone(), self.gate.clone(), caller);
+        let worker = Caller::new(self.dispatcher_for(&request, &caller), self.gate.clone(), caller);
         let tracker =
             self.tracker.clone().filter(|_| request.metadata().contains_key(shoal_proto::copies::HEADER));
         let worker = Granting::new(worker, self.dispatcher.coordinator.clone(), tracker);

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     admin::{ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeReport, NodeStatus, RegionStatus, TierStats},
     auth::Scope,
-    diagnosis::Diagnosis,
+    diagnosis::{Diagnosis, traffic::Moment},
     limits,
 };
 use axum::{
@@ -15,7 +15,7 @@ use axum::{
     extract::State,
     http::{HeaderName, HeaderValue, Method, header},
 };
-use futures::future::join3;
+use futures::future::join4;
 use schemars::JsonSchema;
 use serde::Serialize;
 use shoal_proto::types::NodeId;
@@ -44,8 +44,8 @@ pub(super) fn routes(info: Arc<dyn ClusterInfo>) -> Vec<Served> {
 
 /// Everybody who asks at about the same time shares one survey: see [`ClusterInfo::survey`].
 async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, HeaderValue); 2], Bytes) {
-    let (mut reports, tiers, diagnosis) =
-        join3(info.survey_with_gateways(), info.tiers(), info.diagnosis()).await;
+    let (mut reports, tiers, diagnosis, history) =
+        join4(info.survey_with_gateways(), info.tiers(), info.diagnosis(), info.history()).await;
     let regions = info.regions().into_iter().map(Region::from).collect();
     let databases = info.single_slot_databases().await.into_iter().map(|it| Database {
         database: it.database.number(),
@@ -55,6 +55,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
     });
     let document = Document {
         diagnosis,
+        history,
         keys_without_quorum_ratio: info.keys_without_quorum(),
         read_repairs: info.read_repairs(),
         members_slow: info.slow_members().iter().map(ToString::to_string).collect(),
@@ -89,6 +90,10 @@ struct Document {
     /// The `verdict`, its `summary`, and the `causes`, each with its `kind`, `nodes`, `problem` and `remedy`.
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     diagnosis: Option<Diagnosis>,
+    /// The last five minutes of all nodes that answer, oldest first: `at_unix_ms`, `requests_per_second`, `errors_per_second`,
+    /// `p50_us` and `p99_us`.
+    #[schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")]
+    history: Vec<Moment>,
     nodes: Vec<Node>,
     /// The members that are dead, or out of the answering node's reach.
     members_down: Vec<String>,
@@ -269,6 +274,7 @@ impl Document {
         let down = status.nodes.iter().filter(|node| node.member && !node.live);
         Self {
             diagnosis: None,
+            history: Vec::new(),
             nodes: nodes.collect(),
             members_down: down.map(|node| node.info.node_id.to_string()).collect(),
             members_slow: Vec::new(),

@@ -9,7 +9,10 @@ use crate::{
 use axum::{
     extract::Request,
     handler::Handler,
-    http::{HeaderMap, HeaderValue, header::AUTHORIZATION},
+    http::{
+        HeaderMap, HeaderValue,
+        header::{AUTHORIZATION, USER_AGENT},
+    },
     response::IntoResponse as _,
     routing::{MethodFilter, MethodRouter, on},
 };
@@ -18,6 +21,19 @@ use std::sync::Arc;
 /// A caller whose commands ACL rules or quotas may refuse.
 #[derive(Clone)]
 pub(super) struct Checked(pub(super) Authorizer, pub(super) Identity);
+
+/// Where a request comes from. The server adds it as an extension.
+#[derive(Clone, Default)]
+pub(super) struct Address(pub(super) Arc<str>);
+
+/// Who has sent a request.
+pub(super) struct Visitor<'a> {
+    pub(super) address: Address,
+    pub(super) user: &'a str,
+    /// The header `User-Agent`.
+    pub(super) agent: &'a [u8],
+    pub(super) checked: Option<Checked>,
+}
 
 /// Lets in those whose scope includes `scope`. Unless the handler `checks_keys`, they need access to all.
 pub(super) struct Guard {
@@ -32,24 +48,31 @@ pub(super) fn guarded<H: Handler<T, S>, T: 'static, S: Send + 'static>(
     method: MethodFilter,
     guard: Option<Guard>,
     handler: H,
-    state: impl Fn(Option<Checked>) -> S + Send + Sync + 'static,
+    state: impl Fn(Visitor<'_>) -> S + Send + Sync + 'static,
 ) -> MethodRouter {
     let shared = Arc::new((guard, state));
-    on(method, async move |request: Request| {
+    on(method, async move |mut request: Request| {
         let (guard, state) = &*shared;
-        let caller = match guard {
-            Some(guard) => guard.check(request.headers()).await,
-            None => Ok(None),
+        let identity = match guard {
+            Some(guard) => match guard.check(request.headers()).await {
+                Ok(identity) => Some(identity),
+                Err(problem) => return problem.into_response(),
+            },
+            None => None,
         };
-        match caller {
-            Ok(caller) => handler.call(request, state(caller)).await,
-            Err(problem) => problem.into_response(),
-        }
+        let checked = guard.as_ref().zip(identity.as_ref().filter(|it| !it.is_plain()));
+        let state = state(Visitor {
+            address: request.extensions_mut().remove().unwrap_or_default(),
+            user: identity.as_ref().map_or("", Identity::name),
+            agent: request.headers().get(USER_AGENT).map_or(&[], HeaderValue::as_bytes),
+            checked: checked.map(|(guard, identity)| Checked(guard.gate.clone(), identity.clone())),
+        });
+        handler.call(request, state).await
     })
 }
 
 impl Guard {
-    async fn check(&self, headers: &HeaderMap) -> Result<Option<Checked>, Problem> {
+    async fn check(&self, headers: &HeaderMap) -> Result<Identity, Problem> {
         let Self { gate, scope, checks_keys } = self;
         let mut identity = match gate.enter(headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)) {
             Ok(identity) => identity,
@@ -65,7 +88,7 @@ impl Guard {
         } else {
             gate.allow_all_keys(&mut identity, *scope)?;
         }
-        Ok((!identity.is_plain()).then(|| Checked(gate.clone(), identity)))
+        Ok(identity)
     }
 }
 
@@ -85,9 +108,9 @@ mod tests {
         let gate =
             Authorizer::new(Arc::new(auth), Metrics::default().auth_refused.frontend(FrontendName::Rest));
         let guard = |scope| Some(Guard { gate: gate.clone(), scope, checks_keys: false });
-        let read = guarded(MethodFilter::GET, guard(Scope::Read), async || "read", drop);
-        let post = guarded(MethodFilter::POST, guard(Scope::Write), async |body: String| body, drop);
-        let delete = guarded(MethodFilter::DELETE, guard(Scope::Write), async || "gone", drop);
+        let read = guarded(MethodFilter::GET, guard(Scope::Read), async || "read", |_| ());
+        let post = guarded(MethodFilter::POST, guard(Scope::Write), async |body: String| body, |_| ());
+        let delete = guarded(MethodFilter::DELETE, guard(Scope::Write), async || "gone", |_| ());
         Router::new().route("/", read.merge(post).merge(delete))
     }
 

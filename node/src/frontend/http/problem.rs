@@ -150,6 +150,12 @@ impl Problem {
         problem
     }
 
+    /// The same with a longer detail.
+    pub(super) fn adding(mut self, detail: &str) -> Self {
+        self.0.document.detail.push_str(detail);
+        self
+    }
+
     /// The same, about one key of many.
     pub(super) fn about(mut self, key: &str) -> Self {
         self.0.document.key = Some(key.into());

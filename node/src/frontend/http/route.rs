@@ -2,7 +2,7 @@
 //! a path, a parameter or a status that the other does not.
 
 use super::{
-    guard::{Checked, Guard, guarded},
+    guard::{Guard, Visitor, guarded},
     problem::{PERMISSION_DENIED, PROBLEM, UNAUTHENTICATED},
 };
 use crate::{
@@ -118,7 +118,7 @@ impl Route {
     pub(super) fn by_checking<H: Handler<T, S>, T: 'static, S: Send + 'static>(
         &'static self,
         handler: H,
-        state: impl Fn(Option<Checked>) -> S + Send + Sync + 'static,
+        state: impl Fn(Visitor<'_>) -> S + Send + Sync + 'static,
     ) -> Served {
         // Fails for methods of one's own invention alone.
         let method = MethodFilter::try_from(self.method.clone()).unwrap_or(MethodFilter::GET);

@@ -2,6 +2,7 @@
 
 mod leftover;
 
+use super::guard::Address;
 use crate::{
     cores::Cores,
     limits,
@@ -64,13 +65,14 @@ pub async fn serve<S: Connection>(
     connections: Arc<Connections>,
     closing: CancellationToken,
 ) {
-    serve_on(Cores::here(), incoming, router, connections, closing).await;
+    serve_on(Cores::here(), incoming.map(|stream| (stream, Arc::default())), router, connections, closing)
+        .await;
 }
 
-/// [`serve`] on one of the `cores` of a node.
+/// [`serve`] on one of the `cores` of a node, for connections with their clients' addresses.
 pub(crate) async fn serve_on<S: Connection>(
     cores: Cores,
-    incoming: impl Stream<Item = S> + Unpin,
+    incoming: impl Stream<Item = (S, Arc<str>)> + Unpin,
     router: Router,
     connections: Arc<Connections>,
     closing: CancellationToken,
@@ -86,7 +88,7 @@ pub(crate) async fn serve_on<S: Connection>(
 async fn serve_with<S: Connection>(
     grants: Grants,
     cores: Cores,
-    mut incoming: impl Stream<Item = S> + Unpin,
+    mut incoming: impl Stream<Item = (S, Arc<str>)> + Unpin,
     router: Router,
     connections: Arc<Connections>,
     closing: CancellationToken,
@@ -98,7 +100,7 @@ async fn serve_with<S: Connection>(
             () = closing.cancelled() => break,
             accepted = incoming.next() => accepted,
         };
-        let Some(stream) = accepted else { break };
+        let Some((stream, address)) = accepted else { break };
         // Otherwise silent connections could fail the health checks, and have the node restarted.
         let replaces = connections.open() >= grants.clients as u64 && silent.dismiss_oldest();
         let Some(place) = connections.admit(if replaces { usize::MAX } else { grants.clients }) else {
@@ -108,7 +110,7 @@ async fn serve_with<S: Connection>(
         let (router, closing, ticket) = (router.clone(), closing.clone(), silent.enter());
         tasks.spawn(&cores, "http", async move {
             let (mut place, stopping) = (place, closing.clone());
-            let ended = serve_one(grants, stream, ticket, router, closing).await;
+            let ended = serve_one(grants, stream, Address(address), ticket, router, closing).await;
             place.ending = match &ended {
                 Err(error) => ending(error),
                 Ok(_) if stopping.is_cancelled() => Ending::Shutdown,
@@ -127,6 +129,7 @@ async fn serve_with<S: Connection>(
 async fn serve_one(
     grants: Grants,
     stream: impl Connection,
+    address: Address,
     ticket: Ticket,
     router: Router,
     closing: CancellationToken,
@@ -140,7 +143,8 @@ async fn serve_one(
         .max_buf_size(limits::HTTP_HEAD_BYTES);
     let is_cut_off = Arc::new(AtomicBool::new(false));
     let (has_asked, mut ticket) = (AtomicBool::new(false), Some(ticket));
-    let service = service_fn(|request| {
+    let service = service_fn(|mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(address.clone());
         has_asked.store(true, Ordering::Relaxed);
         let (router, is_cut_off) = (router.clone(), is_cut_off.clone());
         Box::pin(async move { Ok::<_, Infallible>(leftover::answer(router, request, &is_cut_off).await) })
@@ -230,7 +234,7 @@ mod tests {
         async fn open(grants: Grants, router: Router) -> Self {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
-            let incoming = TcpListenerStream::new(listener).map(Result::unwrap);
+            let incoming = TcpListenerStream::new(listener).map(|it| (it.unwrap(), Arc::default()));
             let closing = CancellationToken::new();
             let serving = tokio::spawn(serve_with(
                 grants,

@@ -12,7 +12,9 @@ use super::{
 use crate::{
     auth::{Identity, Scope},
     coordinator::{CoordinatorError, Expiry, RequestOptions},
-    frontend::{Backend as _, Command, buffers::Room, order::Written, rare::rare, receive::receive},
+    frontend::{
+        Backend as _, Command, Dispatcher, buffers::Room, order::Written, rare::rare, receive::receive,
+    },
     limits,
     metrics::{Ending, Refused, Tally},
 };
@@ -30,6 +32,19 @@ use tokio::{
 /// # Errors
 /// When the socket fails.
 pub async fn serve<S>(
+    stream: S,
+    frontend: Arc<MemcachedFrontend>,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    serve_from(Arc::default(), stream, frontend, shutdown).await
+}
+
+/// [`serve`] for a client with this `address`.
+pub(crate) async fn serve_from<S>(
+    address: Arc<str>,
     mut stream: S,
     frontend: Arc<MemcachedFrontend>,
     shutdown: impl Future<Output = ()>,
@@ -41,7 +56,7 @@ where
         stream.write_all(b"SERVER_ERROR too many connections\r\n").await?;
         return stream.shutdown().await;
     };
-    let mut connection = Connection::new(&frontend);
+    let mut connection = Connection::new(&frontend, address);
     let ended = connection.run(&mut stream, shutdown).await;
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
     ended?;
@@ -55,6 +70,9 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 
 pub(super) struct Connection<'a> {
     pub(super) frontend: &'a MemcachedFrontend,
+    /// The frontend's, for this caller.
+    pub(super) dispatcher: Dispatcher,
+    address: Arc<str>,
     /// What its first byte said; `None` before that.
     is_binary: Option<bool>,
     pub(super) lines: Parser,
@@ -79,7 +97,13 @@ pub(super) struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    fn new(frontend: &'a MemcachedFrontend) -> Self {
+    fn new(frontend: &'a MemcachedFrontend, address: Arc<str>) -> Self {
+        let identity = frontend.gate.anonymous();
+        let dispatcher = frontend.dispatcher.for_caller(
+            address.clone(),
+            identity.as_ref().map_or("", Identity::name),
+            b"",
+        );
         Self {
             frontend,
             is_binary: None,
@@ -90,10 +114,12 @@ impl<'a> Connection<'a> {
             reads: None,
             pace: Pace::default(),
             is_given_up: false,
-            identity: frontend.gate.anonymous(),
+            identity,
             prove_by: None,
             room: None,
-            tally: frontend.dispatcher.tally(),
+            tally: dispatcher.tally(),
+            dispatcher,
+            address,
             written: Written::Nothing,
         }
     }
@@ -187,7 +213,7 @@ impl<'a> Connection<'a> {
 
     /// Runs a command at the default level of its user and its key.
     pub(super) async fn execute(&mut self, command: Command) -> CommandResult {
-        let dispatcher = &self.frontend.dispatcher;
+        let dispatcher = &self.dispatcher;
         let options = dispatcher.options_of(self.identity.as_ref(), [&command], RequestOptions::default());
         if self.written.holds_back(&command) {
             self.written = Written::Nothing;
@@ -199,8 +225,14 @@ impl<'a> Connection<'a> {
         let answer = dispatcher.try_execute(command, &options, dispatcher.now(), &mut self.tally);
         dispatcher.conclude(&mut self.tally);
         match answer {
-            Ok(answer) => answer,
-            Err(command) => dispatcher.execute(command, &options).await,
+            Ok(answer) => answer.map_err(Fault::from),
+            Err(command) => {
+                let key = command.key().cloned();
+                dispatcher
+                    .execute(command, &options)
+                    .await
+                    .map_err(|error| Fault::naming(dispatcher, error, key.as_ref()))
+            }
         }
     }
 
@@ -208,7 +240,7 @@ impl<'a> Connection<'a> {
     pub(super) async fn drop_old(&mut self, command: Command) -> Fault {
         match self.execute(command).await {
             Ok(_) => Fault::TooLarge,
-            Err(error) => Fault::Failed(error),
+            Err(fault) => fault,
         }
     }
 
@@ -228,7 +260,7 @@ impl<'a> Connection<'a> {
             return Ok(());
         }
         self.frontend.later.forget();
-        self.execute(flush).await.map(drop).map_err(Fault::Failed)
+        self.execute(flush).await.map(drop)
     }
 
     /// Whether the client may run this command.
@@ -261,6 +293,8 @@ impl<'a> Connection<'a> {
     pub(super) async fn prove(&mut self, name: &[u8], secret: &[u8]) -> Result<(), Fault> {
         match self.frontend.gate.prove(name, secret) {
             Ok(identity) => {
+                self.dispatcher = self.dispatcher.for_caller(self.address.clone(), identity.name(), b"");
+                self.tally = self.dispatcher.tally();
                 self.identity = Some(identity);
                 Ok(())
             }

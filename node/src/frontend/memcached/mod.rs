@@ -23,6 +23,7 @@ mod text;
 mod writes;
 
 pub use connection::serve;
+pub(crate) use connection::serve_from;
 
 use super::{Authorizer, Dispatcher, buffers::Buffers};
 use crate::{admin::ClusterInfo, limits, metrics::Connections, runtime_config::RuntimeConfig};

@@ -79,7 +79,7 @@ impl Reads {
         answers: Vec<CommandResult>,
         output: &mut BytesMut,
     ) -> Result<bool, Fault> {
-        let replies: Vec<Reply> = answers.into_iter().collect::<Result<_, _>>().map_err(Fault::Failed)?;
+        let replies: Vec<Reply> = answers.into_iter().collect::<Result<_, _>>()?;
         for (key, reply) in self.keys.drain(..replies.len()).zip(replies) {
             let Reply::Value(GetReply { value: Some(value), outcome }) = reply else { continue };
             if value.collection().is_some() {
@@ -100,7 +100,7 @@ impl Connection<'_> {
     /// Runs reads side by side, and returns the answers to the first of them: to as many as there is room for. That is at least
     /// one if there is but one, and it fits.
     pub(super) async fn read_first(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {
-        let (dispatcher, user, tally) = (&self.frontend.dispatcher, self.identity.as_ref(), &mut self.tally);
+        let (dispatcher, user, tally) = (&self.dispatcher, self.identity.as_ref(), &mut self.tally);
         let (asked, mut room) = (commands.len(), limits::BATCH_VALUE_BYTES);
         let mut admit = |answer: CommandResult| {
             let bytes = match &answer {
@@ -116,7 +116,7 @@ impl Connection<'_> {
         for (place, command) in commands.into_iter().enumerate() {
             let options = dispatcher.options_of(user, [&command], RequestOptions::default());
             let answer = match dispatcher.try_execute(command, &options, now, tally) {
-                Ok(answer) => admit(answer),
+                Ok(answer) => admit(answer.map_err(Fault::from)),
                 Err(command) => {
                     answers.push(None);
                     waiting.push((place, command, options));
@@ -130,9 +130,11 @@ impl Connection<'_> {
             }
         }
         dispatcher.conclude(tally);
+        let keys = Vec::from_iter(waiting.iter().map(|(place, command, _)| (*place, command.key().cloned())));
+        let key = |place| keys.iter().find(|(at, _)| *at == place)?.1.as_ref();
         let mut running = pin!(dispatcher.execute_each(waiting));
         while let Some((place, answer)) = running.next().await {
-            answers[place] = admit(answer);
+            answers[place] = admit(answer.map_err(|error| Fault::naming(dispatcher, error, key(place))));
         }
         let answers = Vec::from_iter(answers.into_iter().map_while(|answer| answer));
         self.pace.went(asked, answers.len());
@@ -156,8 +158,8 @@ mod tests {
         assert_eq!(reads.next(2), keys[..2].iter().cloned().map(Command::Get).collect::<Vec<_>>());
         assert_eq!(reads.write(vec![value("1")], &mut output), Ok(false));
         assert_eq!(reads.next(9), keys[1..].iter().cloned().map(Command::Get).collect::<Vec<_>>());
-        let failed = reads.write(vec![value("2"), Err(CoordinatorError::NotReady)], &mut output);
-        assert_eq!(failed, Err(Fault::Failed(CoordinatorError::NotReady)));
+        let failed = reads.write(vec![value("2"), Err(CoordinatorError::NotReady.into())], &mut output);
+        assert_eq!(failed, Err(CoordinatorError::NotReady.into()));
         assert_eq!(reads.write(vec![value("2"), value("3")], &mut output), Ok(true));
         assert_eq!(output, "VALUE a 0 1\r\n1\r\nVALUE b 0 1\r\n2\r\nVALUE c 0 1\r\n3\r\nEND\r\n");
     }

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     coordinator::{CoordinatorError, Expiry},
     frontend::{
-        Command, Denial, Reply,
+        Command, Denial, Dispatcher, Reply,
         error_map::{memcached_error, memcached_status},
     },
     metrics::Ending,
@@ -25,7 +25,7 @@ pub(super) const MAX_KEY_BYTES: usize = 250;
 const MONTH: u64 = 60 * 60 * 24 * 30;
 
 /// What came of a command.
-pub(super) type CommandResult = Result<Reply, CoordinatorError>;
+pub(super) type CommandResult = Result<Reply, Fault>;
 
 /// What to do about a frame.
 pub(super) enum Prepared {
@@ -78,12 +78,24 @@ pub(super) enum Fault {
     /// The client may not do this.
     #[error("{0}")]
     Refused(Denial),
-    /// The coordinator could not do it.
-    #[error("{0}")]
-    Failed(CoordinatorError),
+    /// The coordinator could not do it. The text names the missing owners, if any.
+    #[error("{0}{1}")]
+    Failed(CoordinatorError, String),
+}
+
+impl From<CoordinatorError> for Fault {
+    fn from(error: CoordinatorError) -> Self {
+        Self::Failed(error, String::new())
+    }
 }
 
 impl Fault {
+    /// An error, with the missing owners of `key`.
+    pub(super) fn naming(dispatcher: &Dispatcher, error: CoordinatorError, key: Option<&Key>) -> Self {
+        let missing = dispatcher.missing(&error, key);
+        Self::Failed(error, missing)
+    }
+
     /// As the text protocol tells it.
     pub(super) fn line(&self) -> String {
         match self {
@@ -93,7 +105,7 @@ impl Fault {
                 format!("CLIENT_ERROR {self}")
             }
             Self::Unsupported(_) | Self::TooLarge => format!("SERVER_ERROR {self}"),
-            Self::Failed(error) => memcached_error(error),
+            Self::Failed(error, missing) => memcached_error(error) + missing,
         }
     }
 
@@ -108,7 +120,7 @@ impl Fault {
             Self::Unproven(_) | Self::Refused(_) => 0x20,
             Self::Unknown => 0x81,
             Self::Unsupported(_) => 0x83,
-            Self::Failed(error) => memcached_status(error),
+            Self::Failed(error, _) => memcached_status(error),
         }
     }
 

@@ -50,7 +50,7 @@ impl Connection<'_> {
     fn answer_reads(&mut self) {
         self.renew();
         let Some(identity) = self.identity.as_ref().filter(|_| self.lines.is_between()) else { return };
-        let (dispatcher, now, mut answered) = (&self.frontend.dispatcher, self.frontend.dispatcher.now(), 0);
+        let (dispatcher, now, mut answered) = (&self.dispatcher, self.dispatcher.now(), 0);
         for Get { key, end } in gets(&self.input) {
             let (key, output) = (&self.input[key], &mut self.output);
             let is_shown = output.len() < limits::RESP_CHUNK_BYTES
@@ -100,7 +100,7 @@ impl Connection<'_> {
             Prepared::Run(command, tell) => {
                 self.admit(&command)?;
                 let answer = self.execute(command).await;
-                tell.write(&answer.map_err(Fault::Failed)?, &mut self.output)?;
+                tell.write(&answer?, &mut self.output)?;
             }
             Prepared::Drop(command) => {
                 self.admit(&command)?;

@@ -1,7 +1,7 @@
 //! The clients of the frontend: what each is, what it holds, and how it is let go.
 
 use super::session::Session;
-use crate::metrics::Ending;
+use crate::{metrics::Ending, request_log::Caller};
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -119,11 +119,9 @@ impl Clients {
         all.iter().map(|client| client.seen.lock().clone()).collect()
     }
 
-    /// What is known of the client that has this number, if there is one.
-    pub(super) fn seen(&self, number: u64) -> Option<ClientState> {
-        let client = self.all.lock().get(&number).cloned()?;
-        let seen = client.seen.lock().clone();
-        Some(seen)
+    /// The client that has this number, for the request log.
+    pub(super) fn caller(&self, number: u64) -> Arc<Caller> {
+        self.all.lock().get(&number).map(|client| client.seen.lock().session.caller()).unwrap_or_default()
     }
 
     /// Lets the client go that has this number, if there is one.

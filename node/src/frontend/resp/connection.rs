@@ -186,12 +186,14 @@ impl Drop for Connection<'_> {
 
 impl<'a> Connection<'a> {
     fn new(frontend: &'a RespFrontend, present: &'a Present<'a>, session: Session) -> Self {
+        let mut pipeline = Pipeline::new(frontend, session.id);
+        session.update_caller(&mut pipeline.tally().caller);
         Self {
             frontend,
             dispatcher: frontend.dispatcher.as_ref(),
             present,
             input: Input::new(),
-            pipeline: Pipeline::new(frontend, session.id),
+            pipeline,
             outbox: Outbox::default(),
             session,
             waiting: None,

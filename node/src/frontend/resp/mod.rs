@@ -63,6 +63,7 @@ use crate::{
     metrics::{Connections, Load, Place},
     operations::ConfigEditor,
     pubsub::Bus,
+    request_log::RequestLog,
     runtime_config::RuntimeConfig,
 };
 use blocking::waiters::Waiters;
@@ -71,13 +72,11 @@ use coordination::Coordination;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use pause::Pause;
-use push::{monitor::Monitors, subscriptions::Subscriptions};
+use push::subscriptions::Subscriptions;
 use redirects::Redirects;
 use scripts::{Scripts, libraries::Libraries};
 use shoal_proto::types::Keyspace;
-use stats::{
-    command_log::CommandLog, command_stats::CommandStats, since_reset::SinceReset, slow_log::SlowLog,
-};
+use stats::{command_stats::CommandStats, since_reset::SinceReset};
 use std::{
     pin::pin,
     sync::{
@@ -98,7 +97,6 @@ pub struct RespFrontend {
     live: Arc<RuntimeConfig>,
     clients: Clients,
     tracker: Arc<Tracker>,
-    monitors: Monitors,
     subscriptions: Arc<Subscriptions>,
     waiters: Arc<Waiters>,
     /// Without it, messages stay within this frontend.
@@ -108,9 +106,7 @@ pub struct RespFrontend {
     /// Without it, no client is sent to another node.
     failover: Option<Arc<Failover>>,
     has_io_uring: bool,
-    slow: SlowLog,
-    large_requests: CommandLog,
-    large_replies: CommandLog,
+    log: Arc<RequestLog>,
     stats: CommandStats,
     /// Of commands, bytes read and bytes written.
     rates: Mutex<[Load; 3]>,
@@ -171,8 +167,10 @@ impl RespFrontend {
         counters: Arc<RespCounters>,
         live: Arc<RuntimeConfig>,
     ) -> Self {
+        let dispatcher = released::dispatcher_of(&*backend);
         Self {
-            dispatcher: released::dispatcher_of(&*backend),
+            log: dispatcher.as_ref().map(Dispatcher::log).cloned().unwrap_or_default(),
+            dispatcher,
             backend,
             gate,
             info,
@@ -186,10 +184,6 @@ impl RespFrontend {
             live,
             clients: Clients::default(),
             tracker: Arc::default(),
-            monitors: Monitors::default(),
-            slow: SlowLog::default(),
-            large_requests: CommandLog::default(),
-            large_replies: CommandLog::default(),
             stats: CommandStats::default(),
             rates: Mutex::default(),
             pause: Pause::default(),

@@ -27,11 +27,11 @@ use super::{
         Commands, Plan, Terms,
         answer::{Answer, Gathering},
     },
-    stats::slow_log::Waited,
+    stats::logging::Waited,
 };
 use crate::{
     coordinator::CoordinatorError,
-    frontend::{Command, Dispatcher, Reply, Waiting},
+    frontend::{Command, Dispatcher, Reply, Waiting, dispatcher::Subject},
     limits,
     metrics::Tally,
 };
@@ -470,7 +470,7 @@ impl<'a> Pipeline<'a> {
             let answer = terms.answer(result, backend.now());
             let fits = share.take(answer.value_bytes());
             if let Some(read) = again.filter(|_| !fits) {
-                waited.end();
+                waited.end(None);
                 return Done::Postponed(terms.again(Commands::One(read)));
             }
             waited.end_with(&answer);
@@ -500,7 +500,7 @@ impl<'a> Pipeline<'a> {
     /// The key of a command whose reply may have to be logged.
     #[inline]
     pub(super) fn logged_key(&self, command: &Command) -> Option<Key> {
-        let may_be_logged = self.frontend.stats.is_on() && !matches!(command, Command::Set(..));
+        let may_be_logged = self.frontend.logs_replies() && !matches!(command, Command::Set(..));
         if may_be_logged { command.key().cloned() } else { None }
     }
 
@@ -512,8 +512,8 @@ impl<'a> Pipeline<'a> {
     }
 
     fn wait_for(&self, command: &Command, terms: &Terms) -> Waited<'a> {
-        let (frontend, client, key) = (self.frontend, self.client, command.key().cloned());
-        Waited { frontend, client, name: terms.name, key, began: Instant::now() }
+        let subject = Subject::named(terms.name, command, &terms.options);
+        Waited { frontend: self.frontend, client: self.client, subject, began: Instant::now() }
     }
 
     /// Remembers what a command under way is about.

@@ -12,6 +12,7 @@ use crate::{
     auth::Identity,
     coordinator::RequestOptions,
     frontend::tracking::{self, Tracking},
+    request_log::Caller,
 };
 use bytes::Bytes;
 use shoal_proto::types::{Consistency, Database, Databases, Keyspace, UnixMillis};
@@ -161,6 +162,19 @@ impl Session {
             has_asked_role: false,
             sees_replica: false,
             notifications: None,
+        }
+    }
+
+    /// Who the client is for the request log.
+    pub(super) fn caller(&self) -> Arc<Caller> {
+        Caller::new("resp", self.peer.clone(), self.identity.as_ref().map_or("", Identity::name), &self.name)
+    }
+
+    /// Brings `known` up to date with [`Self::caller`].
+    pub(super) fn update_caller(&self, known: &mut Option<Arc<Caller>>) {
+        let user = self.identity.as_ref().map_or("", Identity::name);
+        if known.as_ref().is_none_or(|it| it.name != self.name || it.user != user) {
+            *known = Some(self.caller());
         }
     }
 

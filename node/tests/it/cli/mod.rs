@@ -10,3 +10,5 @@ mod live_settings;
 mod metrics;
 mod migration;
 mod rdb;
+mod request_log;
+mod trace;

@@ -224,7 +224,9 @@ async fn levels_out_of_reach_and_owners_away_show_in_the_answer() {
     eventually("the others are known to be gone", async || {
         let write = send(address, "PUT", "/cache/k?consistency=quorum&timeoutMs=500", &[BYTES], b"x").await;
         assert!(write.json()["maybe"].is_boolean(), "{write:?}");
-        write.problem() == ("unavailable".into(), "QUORUM needs 2 of 3 owners, 1 can be asked".into())
+        let (kind, detail) = write.problem();
+        kind == "unavailable"
+            && detail.starts_with("QUORUM needs 2 of 3 owners, 1 can be asked; missing owners: ")
     })
     .await;
     let read = send(address, "GET", "/cache/k?consistency=quorum", &[], b"").await;

@@ -112,6 +112,7 @@ impl Driver<'_, '_> {
             Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
             Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
             Job::Edit(program) => self.edit(program.clone()),
+            Job::Set(..) if self.is_traced() => self.find_tag(),
             Job::Set(value, expiry) => {
                 let (place, level) = ((self.view(), self.request.vnode), self.request.level);
                 let set = (&self.owned_key(), value, *expiry);
@@ -214,6 +215,7 @@ impl Driver<'_, '_> {
     fn begin_clients_read(&mut self) {
         let (coordinator, level) = (self.batch.coordinator, self.request.level);
         let Some(spot) = coordinator.copied_spot(self.key(), level) else { return self.begin_read() };
+        self.trace_here("cached", "the key is hot, so its reads share a short-lived copy");
         match coordinator.use_copy(&spot, floor(self.view(), self.key(), &self.request.options)) {
             Some(entry) => self.after_read(Found::default().holding(Some(entry))),
             None if matches!(self.request.job, Job::Query(_)) => self.query_elsewhere(),

@@ -6,11 +6,13 @@
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
 //! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order,
 //! `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
+//! For operators, `delays` notes whom slow requests have waited for, and `trace` each step of one request.
 //!
 //! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
 //! same way. A query that scans more than 1 MiB runs on a further thread, and a long reply is encoded in slices. A value on flash
 //! is loaded while its request waits (`quorum/batch/flash.rs`, `replica/postponed.rs`).
 
+mod delays;
 mod edits;
 mod flash;
 mod hedges;
@@ -19,14 +21,16 @@ mod misses;
 mod order;
 mod reads;
 mod replies;
+mod trace;
 mod writes;
 
 pub(in crate::coordinator) use edits::StoppingLeader;
 pub(crate) use jobs::Job;
 pub(crate) use replies::{Ending, Kind};
 pub(in crate::coordinator) use replies::{Found, Written};
+pub(crate) use trace::TraceEvent;
 
-use super::{backoff::LONGEST_PAUSE, read::Read};
+use super::{Places, backoff::LONGEST_PAUSE, read::Read};
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Located, RequestOptions},
     limits,
@@ -82,6 +86,8 @@ struct Shared<'a> {
     reads_to_write: bool,
     /// The simulation may kill the node here, before anyone has the answer.
     crash_point: Option<&'static str>,
+    has_failure: bool,
+    trace: Option<Box<trace::Trace>>,
 }
 
 /// What a request does once a task has ended.
@@ -108,6 +114,8 @@ struct Request {
     /// Its result stands only once an earlier read of its key has ended.
     awaits_earlier: bool,
     is_reported: bool,
+    /// The owners that have made it slow.
+    delayed_by: Places,
 }
 
 /// A key. A read leaves its own among the bytes of the batch, which spares it an allocation.
@@ -186,6 +194,8 @@ impl Coordinator {
             unearned: 0,
             reads_to_write: false,
             crash_point: None,
+            has_failure: false,
+            trace: None,
         };
         Batch { requests: Vec::with_capacity(expected), shared, looked_at: 0, ordered: Vec::new() }
     }
@@ -238,6 +248,7 @@ impl<'a> Batch<'a> {
             history: jobs::History::default(),
             awaits_earlier: false,
             is_reported: false,
+            delayed_by: 0,
         });
         self.shared.waiting += 1;
         self.shared.unearned += 1;
@@ -254,10 +265,6 @@ impl<'a> Batch<'a> {
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         self.shared.bytes.len() + self.shared.held
-    }
-
-    pub(crate) fn began(&self) -> Instant {
-        self.shared.began
     }
 
     /// For how long it has waited.
@@ -329,8 +336,10 @@ impl<'a> Batch<'a> {
             if has_news { Poll::Ready(()) } else { shared.awaited.poll_landed(context) }
         });
         let _ = timeout(pause, news).await;
+        let before = shared.elapsed;
         (shared.now, shared.elapsed) = (coordinator.replicas.local.now_micros(), shared.began.elapsed());
         (self.looked_at, shared.last_choice) = (0, None);
+        self.note_delays(before);
         self.prefetch_for_writes();
         self.count_loaded();
         for (number, then) in ended {
@@ -497,6 +506,7 @@ impl<'a> Driver<'_, 'a> {
 
     #[inline]
     fn end(&mut self, stage: Stage) {
+        self.batch.has_failure |= matches!(stage, Stage::Failed(_));
         self.enter(stage);
         self.batch.waiting -= 1;
     }

@@ -1,6 +1,8 @@
 //! Drives the [`Read`] of a request: asks the owners that it names, and counts their answers.
 
-use super::{Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, writes::Writing};
+use super::{
+    Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, trace::Traced, writes::Writing,
+};
 use crate::{
     coordinator::{
         CoordinatorError, Plan, floor, levels,
@@ -152,6 +154,7 @@ impl Driver<'_, '_> {
         let mode = read.mode;
         let with_hash = read.compares() || self.request.job.needs_hash();
         let asked = self.asked(place, with_payload);
+        self.trace(place, Traced::Asked { with_payload, is_hedge });
         let is_here = mode == Mode::Brief && is_own;
         // This node mostly answers at once, and needs no timer then.
         if !is_here || is_hedge {
@@ -320,6 +323,7 @@ impl Driver<'_, '_> {
         }
         if let Stage::Reading(read) = &mut self.request.stage {
             read.fail(asked.place.into());
+            self.trace(asked.place, Traced::ReadFailed);
         }
     }
 
@@ -333,6 +337,7 @@ impl Driver<'_, '_> {
 
     #[inline]
     fn count(&mut self, asked: Asked, mut vote: Vote, payload: Payload) {
+        self.trace(asked.place, Traced::Voted(&vote));
         let Stage::Reading(read) = &mut self.request.stage else { return };
         mutants::misread(&mut vote, self.batch.now.millis());
         if read.count(asked.place.into(), &vote, !matches!(payload, Payload::None)) {

@@ -1,6 +1,6 @@
 //! Drives the [`Write`] of a request: sends it to all its targets, and counts their answers.
 
-use super::{Asked, Driver, Found, Stage};
+use super::{Asked, Driver, Found, Stage, trace::Traced};
 use crate::{
     coordinator::{
         CoordinatorError, Plan, RequestOptions, levels, order_timeout,
@@ -127,6 +127,7 @@ impl Driver<'_, '_> {
         let (coordinator, vnode, now) = (self.batch.coordinator, self.request.vnode, self.batch.now.millis());
         let (is_above_one, left) = (self.write_level() != Consistency::One, self.left());
         let awaited = match writing.attempt.next() {
+            _ if self.is_traced() => Places::MAX,
             Step::Stored => 0,
             Step::Linger(unheard) => unheard,
             _ => Places::MAX,
@@ -135,6 +136,7 @@ impl Driver<'_, '_> {
         for place in each_place(places) {
             let (owner, asked, is_awaited) =
                 (holders[place], self.asked(place, false), awaited & 1 << place != 0);
+            self.trace(place, Traced::Sent { is_repair });
             let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
             let (view, Writing { key, change, .. }) = (links.view(), &*writing);
             let action = change.action(is_above_one).filter(|_| !is_repair);
@@ -193,6 +195,7 @@ impl Driver<'_, '_> {
         let is_awaited = self.awaits(asked);
         match answer {
             Ok(Answer::Written(answer)) => {
+                self.trace(asked.place, Traced::Stored(&answer));
                 self.request.note_written(&answer);
                 if let (Stage::Writing(writing), true) = (&mut self.request.stage, is_awaited) {
                     writing.attempt.count(asked.place.into(), answer);
@@ -214,6 +217,7 @@ impl Driver<'_, '_> {
     }
 
     fn on_write_outcome(&mut self, asked: Asked, outcome: ReplicaResult) {
+        self.trace(asked.place, Traced::Heard(&outcome));
         if let Some(mut writing) = self.awaits(asked).then(|| self.take_writing()).flatten() {
             let is_stale = self.hear_write(&mut writing.attempt, asked.place.into(), outcome);
             self.request.stage = Stage::Writing(writing);
@@ -226,6 +230,7 @@ impl Driver<'_, '_> {
     /// Counts an outcome. Returns whether the attempt has turned out stale.
     #[inline]
     fn hear_write(&mut self, attempt: &mut Write, place: usize, outcome: ReplicaResult) -> bool {
+        self.trace(place, Traced::Heard(&outcome));
         let mut may_start = false;
         match &outcome {
             Ok(ReplicaAnswer::Write(answer)) => self.request.note_written(answer),

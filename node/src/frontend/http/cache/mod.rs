@@ -23,7 +23,7 @@ mod session;
 mod whole;
 
 use super::{
-    guard::Checked,
+    guard::{Checked, Visitor},
     problem::{INAPPLICABLE, Problem},
     route::{Route, Served},
 };
@@ -80,7 +80,11 @@ impl Cache {
     /// Serves a route by a handler that gets the cache with its caller.
     fn serve<H: Handler<T, Self>, T: 'static>(&self, route: &'static Route, handler: H) -> Served {
         let cache = self.clone();
-        route.by_checking(handler, move |checked| Self { checked, ..cache.clone() })
+        route.by_checking(handler, move |Visitor { address, user, agent, checked }| Self {
+            dispatcher: cache.dispatcher.for_caller(address.0, user, agent),
+            buffers: cache.buffers.clone(),
+            checked,
+        })
     }
 
     fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Problem> {
@@ -102,7 +106,11 @@ impl Cache {
         self.admit([&command])?;
         let (key, options) = (command.key().cloned(), self.options_of(&command, options));
         let options = key.as_ref().map_or(options, |key| session.hold(key, options));
-        let problem = if command.is_read() { |error| Problem::from(&error) } else { of_write };
+        let problem = if command.is_read() {
+            |error: &CoordinatorError| Problem::from(error)
+        } else {
+            Problem::of_write
+        };
         let answer = match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => answer,
             Err(command) => {
@@ -111,8 +119,8 @@ impl Cache {
                 running.await.map_err(|_| aborted())?
             }
         };
-        key.into_iter().for_each(|key| session.note(&key, &answer));
-        answer.map_err(problem)
+        key.iter().for_each(|key| session.note(key, &answer));
+        answer.map_err(|error| problem(&error).adding(&self.dispatcher.missing(&error, key.as_ref())))
     }
 
     /// Runs an atomic operation or a query. Sessions do not cover those.
@@ -243,7 +251,7 @@ async fn read_many(State(cache): State<Cache>, request: Request) -> Result<Respo
     let reads = keys.into_iter().map(|key| (key.clone(), Command::Get(key))).collect();
     let mut session = Visit::begin(&head.headers)?;
     let answers = cache.run_all(reads, options, &mut session).await?;
-    session.tell(many::found(answers, &cache.buffers))
+    session.tell(many::found(answers, &cache.buffers, &cache.dispatcher))
 }
 
 async fn store_many(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {
@@ -254,7 +262,7 @@ async fn store_many(State(cache): State<Cache>, request: Request) -> Result<Resp
     let mut session = Visit::begin(&headers)?;
     let answers = cache.run_all(commands, options, &mut session).await?;
     drop(room);
-    session.tell(many::written(answers, &cache.buffers))
+    session.tell(many::written(answers, &cache.buffers, &cache.dispatcher))
 }
 
 async fn delete_many(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {
@@ -264,7 +272,7 @@ async fn delete_many(State(cache): State<Cache>, request: Request) -> Result<Res
     let mut session = Visit::begin(&headers)?;
     let answers = cache.run_all(many::deletes(document)?, options, &mut session).await?;
     drop(room);
-    session.tell(many::written(answers, &cache.buffers))
+    session.tell(many::written(answers, &cache.buffers, &cache.dispatcher))
 }
 
 /// What a write of many keys says outside of its body, and the body.
@@ -284,10 +292,6 @@ fn located(written: &Uri, mut answer: Response) -> Response {
     let path = path.and_then(|path| HeaderValue::from_bytes(path).ok());
     answer.headers_mut().extend(path.map(|path| (header::LOCATION, path)));
     answer
-}
-
-fn of_write(error: CoordinatorError) -> Problem {
-    Problem::of_write(&error)
 }
 
 fn aborted() -> Problem {

@@ -219,7 +219,7 @@ impl Head {
                 Ok(edited) => self.tell_write(edited, output),
                 Err(fault) => self.refuse(&fault, output),
             },
-            Err(error) => self.refuse(&Fault::Failed(error), output),
+            Err(fault) => self.refuse(&fault, output),
         }
     }
 

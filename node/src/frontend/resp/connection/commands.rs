@@ -190,6 +190,7 @@ impl Connection<'_> {
             Prepared::Local(handler, request) => {
                 let result = handler(&mut context, &request);
                 self.present.agree(context.session);
+                context.session.update_caller(&mut self.pipeline.tally().caller);
                 // A confirmation is a message, and `CLIENT REPLY` silences only replies.
                 mute = mute && !(result.is_ok() && command::is_subscription(&request));
                 result

@@ -98,7 +98,7 @@ impl<'a> Connection<'a> {
     /// Begins at `most` so many requests at the front of the input, and says how many. Returns the next one too, if it is short.
     #[inline]
     pub(super) fn serve_fast(&mut self, most: usize, fast: &mut FastPath<'a>) -> (usize, Option<Short>) {
-        let is_watched = self.frontend.monitors.watch()
+        let is_watched = self.frontend.log.monitors.watch()
             || self.frontend.pause.may_hold()
             || self.transaction.is_watching();
         if self.input.parser.is_within() || is_watched || !self.session.reads_plainly() {

@@ -99,7 +99,7 @@ impl Connection<'_> {
     #[cold]
     fn write_failure(&mut self, error: &CoordinatorError) {
         let text = match &self.frontend.dispatcher {
-            Some(dispatcher) => resp_error_with_names(error, &dispatcher.coordinator, None),
+            Some(dispatcher) => resp_error_with_names(error, &dispatcher.missing(error, None)),
             None => resp_error(error),
         };
         Writer::new(&mut self.outbox.output, self.session.protocol).error(&text);

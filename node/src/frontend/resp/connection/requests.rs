@@ -72,14 +72,14 @@ impl Connection<'_> {
 
     #[inline]
     pub(super) fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
-        let monitors = &self.frontend.monitors;
+        let monitors = &self.frontend.log.monitors;
         let shown = (monitors.watch() && command::may_be_shown(&request))
             .then(|| Box::new((monitor::line(now, &self.session, &request), request.clone())));
         let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
         command::charge(self.frontend, &self.session, &mut prepared);
         if let Some(shown) = shown.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
             let (line, request) = *shown;
-            monitors.show(&line, &request, &self.frontend.gate.auth);
+            monitor::show(monitors, &line, request);
         }
         match prepared {
             Prepared::Plan(mut plan) => {
@@ -149,9 +149,9 @@ impl Connection<'_> {
             };
             self.session.begin_within();
             if let Some(Some(_)) = self.transaction.outputs.front() {
-                if self.frontend.monitors.watch() {
+                if self.frontend.log.monitors.watch() {
                     let line = monitor::line(now, &self.session, &request);
-                    self.frontend.monitors.show(&line, &request, &self.frontend.gate.auth);
+                    monitor::show(&self.frontend.log.monitors, &line, request.clone());
                 }
                 return Some(Prepared::Local(command::tell_output, request));
             }

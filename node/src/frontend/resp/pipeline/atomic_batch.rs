@@ -5,14 +5,16 @@ use crate::{
     coordinator::AtomicRequest,
     frontend::{
         Backend as _, Dispatcher, Reply,
+        dispatcher::Subject,
         resp::{
             RespFrontend,
             plan::{Terms, answer::Answer},
-            stats::slow_log::Waited,
+            stats::logging::Waited,
             wire::writer::Protocol,
         },
     },
     limits,
+    metrics::Operation,
 };
 use futures::FutureExt as _;
 use shoal_proto::types::Program;
@@ -68,8 +70,10 @@ impl AtomicBatch {
             };
             let key = request.program.keys.first().map(|named| &named.key);
             frontend.log_reply(client, terms.name, key, &answer);
-            if took >= limits::SLOW_COMMAND {
-                Waited { frontend, client, name: terms.name, key: key.cloned(), began }.end();
+            if frontend.log.takes(now, took, answer.failure().is_some()) {
+                let (key, operation) = (key.cloned(), Some(Operation::Atomic));
+                let subject = Subject { name: terms.name, key, operation, options: terms.options };
+                Waited { frontend, client, subject, began }.end(answer.failure());
             }
             answers.push(answer);
         }

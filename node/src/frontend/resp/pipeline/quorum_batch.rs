@@ -20,7 +20,6 @@ use crate::{
                 answer::{Answer, write_output},
             },
             session::Session,
-            stats::slow_log::Waited,
             wire::{
                 output::Output,
                 writer::{HEADER_BYTES, Protocol, Writer},
@@ -192,6 +191,7 @@ impl<'a> Pipeline<'a> {
         if self.running.is_empty()
             && let Some(batch) = self.quorum_batch.take_if(|batch| batch.is_answered())
         {
+            batch.log(self.frontend, self.client);
             batch.write(output);
             self.forget();
         }
@@ -342,7 +342,7 @@ impl QuorumBatch<'_> {
 
     #[cold]
     fn error_text(&self, number: usize, error: &CoordinatorError) -> String {
-        resp_error_with_names(error, &self.dispatcher.coordinator, Some(&self.requests.key(number)))
+        resp_error_with_names(error, &self.dispatcher.missing(error, Some(&self.requests.key(number))))
     }
 
     /// Waits for the owners. Values take their share of the connection's budget.
@@ -358,9 +358,7 @@ impl QuorumBatch<'_> {
                 Box::pin(self.finish_each(frontend, client, share)).await
             };
         }
-        if self.requests.elapsed() >= limits::SLOW_COMMAND {
-            (0..self.commands.len().max(1)).for_each(|number| self.waited(frontend, client, number).end());
-        }
+        self.log(frontend, client);
         let mut replies = Output::default();
         self.write(&mut replies);
         share.hold(replies.len().saturating_sub(share.bytes()));
@@ -379,16 +377,14 @@ impl QuorumBatch<'_> {
         while let Some(number) = self.requests.next_ended().await {
             let answer =
                 self.dispatcher.take_reply(&mut self.requests, number).map_or_else(Answer::Error, Answer::of);
-            let (waited, bytes) = (self.waited(frontend, client, number), answer.value_bytes());
+            let (name, bytes) = (self.commands[number].name, answer.value_bytes());
+            self.dispatcher.log_job(&self.requests, number, name, || frontend.clients.caller(client));
             let again = self.read_again(number).filter(|_| bytes > limits::BULK_BYTES);
             parts[number] = match again {
-                Some(plan) if !share.take(bytes) => {
-                    waited.end();
-                    Done::Postponed(Box::new(plan))
-                }
+                Some(plan) if !share.take(bytes) => Done::Postponed(Box::new(plan)),
                 again => {
                     share.hold(if again.is_some() { 0 } else { bytes });
-                    waited.end_with(&answer);
+                    frontend.log_reply(client, name, Some(&self.requests.key(number)), &answer);
                     Done::Answer(answer, share.split(bytes))
                 }
             };
@@ -425,8 +421,37 @@ impl QuorumBatch<'_> {
         ))
     }
 
-    fn waited<'a>(&self, frontend: &'a RespFrontend, client: u64, number: usize) -> Waited<'a> {
-        let name = self.commands.get(number).map_or("MGET", |added| added.name);
-        Waited { frontend, client, name, key: Some(self.requests.key(number)), began: self.requests.began() }
+    /// Logs the commands that were slow or big, or have failed.
+    #[inline]
+    fn log(&self, frontend: &RespFrontend, client: u64) {
+        let (log, requests) = (&frontend.log, &self.requests);
+        if log.takes(requests.now(), requests.elapsed(), requests.has_failure())
+            || log.counts_as_big(requests.bytes())
+        {
+            self.log_each(frontend, client);
+        }
+    }
+
+    #[cold]
+    fn log_each(&self, frontend: &RespFrontend, client: u64) {
+        let requests = &self.requests;
+        // An `MGET` is logged once, by the key that explains the most.
+        let blame =
+            |number: &usize| (requests.error(*number).is_none(), requests.delayed_by(*number).is_empty());
+        let only = self.is_mget().then(|| (0..requests.len()).min_by_key(blame)).flatten();
+        for number in 0..requests.len() {
+            let name = self.commands.get(number).map_or("MGET", |added| added.name);
+            if only.is_none_or(|only| only == number) {
+                self.dispatcher.log_job(requests, number, name, || frontend.clients.caller(client));
+            }
+            let bytes = match requests.ending(number) {
+                Ending::String(value) => value.len(),
+                Ending::Output(output) => output.bytes(),
+                _ => 0,
+            };
+            if frontend.log.counts_as_big(bytes) {
+                frontend.log_reply_bytes(client, name, requests.key(number).as_bytes(), bytes);
+            }
+        }
     }
 }

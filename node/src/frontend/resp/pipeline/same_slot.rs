@@ -65,7 +65,7 @@ impl<'a> Pipeline<'a> {
         let (share, waited) = (Share::of(&self.budget), self.wait_for(&command, terms));
         let done = self.backend.execute(command, terms.options).then(async move |result| {
             let answers = batch.answers(dispatcher, result, waited.began.elapsed()).await;
-            waited.end();
+            waited.end(answers.failure());
             Done::Answer(answers, share)
         });
         self.running.push_back(done.boxed());

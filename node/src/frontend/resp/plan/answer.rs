@@ -149,6 +149,16 @@ impl Answer {
         }
     }
 
+    /// What the coordinator could not do; of several commands, for the first.
+    #[inline]
+    pub(in crate::frontend::resp) fn failure(&self) -> Option<&CoordinatorError> {
+        match self {
+            Self::Error(error) => Some(error),
+            Self::Each(answers) if let Some(Self::Error(error)) = answers.first() => Some(error),
+            _ => None,
+        }
+    }
+
     /// About how many bytes it takes once it is written; what can only be short counts nothing.
     pub(in crate::frontend::resp) fn len(&self) -> usize {
         match self {

@@ -77,7 +77,7 @@ impl<'a> Meter<'a> {
         self.count(name);
         let bytes: usize = request.arguments().map(<[u8]>::len).sum();
         if bytes > limits::LARGE_COMMAND_BYTES && !name.is_empty() {
-            self.frontend.large_requests.note(self.frontend.log_entry(client, name, key, bytes as u64));
+            self.frontend.log_large(&self.frontend.log.large_requests, client, name, key, bytes);
         }
     }
 

@@ -3,7 +3,6 @@
 //! A node begins at the first `INFO commandstats` or `all`, `LATENCY HISTOGRAM`, `COMMANDLOG` or `CONFIG RESETSTAT`. Durations
 //! include waiting for other nodes and for commands that arrived together.
 
-pub(super) mod command_log;
 pub(super) mod command_stats;
+pub(super) mod logging;
 pub(super) mod since_reset;
-pub(super) mod slow_log;

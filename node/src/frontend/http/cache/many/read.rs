@@ -6,8 +6,8 @@ use super::super::{
     request::key_from,
 };
 use super::{Answers, Least};
-use crate::frontend::Reply;
 use crate::frontend::buffers::Buffers;
+use crate::frontend::{Dispatcher, Reply};
 use axum::{
     body::Body,
     http::{HeaderValue, header},
@@ -46,7 +46,11 @@ pub(in super::super) fn keys(encoded: &str) -> Result<Vec<Key>, Problem> {
 
 /// One document for all keys. A key that could not be read must not look like one without a value: the whole answer is
 /// then the problem of the first such key.
-pub(in super::super) fn found(answers: Answers, buffers: &Buffers) -> Result<Response, Problem> {
+pub(in super::super) fn found(
+    answers: Answers,
+    buffers: &Buffers,
+    dispatcher: &Dispatcher,
+) -> Result<Response, Problem> {
     let mut values = Vec::with_capacity(answers.len());
     let mut least = Least::default();
     for (key, answer) in answers {
@@ -57,7 +61,9 @@ pub(in super::super) fn found(answers: Answers, buffers: &Buffers) -> Result<Res
                 reply.value
             }
             Ok(_) => return Err(about(mismatch())),
-            Err(error) => return Err(about(error.into())),
+            Err(error) => {
+                return Err(about(Problem::from(&error).adding(&dispatcher.missing(&error, Some(&key)))));
+            }
         };
         only_string(value.as_ref()).map_err(about)?;
         if value.as_ref().is_some_and(|value| text(value).is_none()) {

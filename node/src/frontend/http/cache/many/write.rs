@@ -11,7 +11,7 @@ use super::super::{
 use super::{Answers, Keyed, Least};
 use crate::coordinator::CoordinatorError;
 use crate::frontend::buffers::Buffers;
-use crate::frontend::{Command, Reply, error_map};
+use crate::frontend::{Command, Dispatcher, Reply, error_map};
 use axum::{
     body::Body,
     http::{HeaderValue, StatusCode, header},
@@ -97,12 +97,18 @@ impl Commands {
 
 /// What became of each key: 200 if what was asked for was done to all of them, 207 if not. Where nothing was done to any
 /// of them, nor may be yet, the answer is the problem of the first.
-pub(in super::super) fn written(answers: Answers, buffers: &Buffers) -> Result<Response, Problem> {
+pub(in super::super) fn written(
+    answers: Answers,
+    buffers: &Buffers,
+    dispatcher: &Dispatcher,
+) -> Result<Response, Problem> {
     let undone = |(_, answer): &(Key, Result<Reply, CoordinatorError>)| matches!(answer, Err(error) if !error_map::http_error(error).maybe);
     if answers.iter().all(undone)
         && let Some((key, Err(error))) = answers.first()
     {
-        return Err(Problem::of_write(error).about(&percent::encode(key.as_bytes())));
+        return Err(Problem::of_write(error)
+            .adding(&dispatcher.missing(error, Some(key)))
+            .about(&percent::encode(key.as_bytes())));
     }
     let mut least = Least::default();
     let mut status = StatusCode::OK;
@@ -120,7 +126,8 @@ pub(in super::super) fn written(answers: Answers, buffers: &Buffers) -> Result<R
             Ok(_) => return Err(mismatch()),
             Err(error) => {
                 status = StatusCode::MULTI_STATUS;
-                let problem = Problem::of_write(&error).into_document();
+                let problem =
+                    Problem::of_write(&error).adding(&dispatcher.missing(&error, Some(&key))).into_document();
                 Each { status: None, existed: None, problem: Some(problem) }
             }
         };
