@@ -45,6 +45,18 @@ jobs:
       # The runner's image has Chromium.
       - run: sim/tests/timelines.py
 
+  screens:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      # The runner has Chrome.
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq tmux
+      - run: cargo build --locked --bin shoal
+      - run: node/tests/screens.py
+
   windows:
     if: github.event_name != 'schedule'
     runs-on: windows-2025
