@@ -59,6 +59,8 @@ impl LocalReplica {
             }
             has_changes =
                 has_changes || next.iter().flatten().any(|op| is_atomic(op) || op.action.is_write());
+            let writes = next.iter().flatten().filter(|op| op.action.is_write() && !is_atomic(op));
+            writes.for_each(|op| self.store.prefetch_vnode(op.vnode));
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             self.acceptor()
                 .prefetch_vnodes(next.iter().flatten().filter(|op| is_atomic(op)).map(|op| op.vnode));

@@ -67,10 +67,11 @@ impl Index {
         self.tables[self.table(vnode)].find(self.mark(hash), is_it)
     }
 
-    /// Prefetches the address of the vnode's table.
+    /// Prefetches the address of the vnode's table, and the time of its last change.
     #[inline]
     pub(super) fn prefetch_table(&self, vnode: Vnode) {
         prefetch_index(&self.tables, self.table(vnode));
+        prefetch_index(&self.changed, self.table(vnode));
     }
 
     /// Prefetches the cell of `hash`.

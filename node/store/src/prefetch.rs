@@ -29,7 +29,7 @@ impl Store {
         }
     }
 
-    /// Fetches the watermarks and the digest of a vnode, which every edit needs.
+    /// Fetches the watermarks and the digest of a vnode, which every change needs.
     #[doc(hidden)]
     pub fn prefetch_vnode(&self, vnode: Vnode) {
         self.agreement.digests.prefetch(vnode);

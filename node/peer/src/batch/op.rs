@@ -3,6 +3,7 @@
 use super::{Change, Packed, Packet, Source, Touch, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
+use prefetch_index::prefetch_index;
 use shoal_proto::types::{
     Accept, Entry, Key, MAX_KEY_BYTES, Prepare, Tag, UnixMillis, Value, Version, Vnode,
 };
@@ -195,6 +196,10 @@ impl OpsMut {
     /// Adds `op`, and returns its place.
     #[inline]
     pub(crate) fn push(&mut self, op: &Op<'_>) -> usize {
+        // The buffer is new. Without this, the unlock after each operation waits for its cache lines.
+        for ahead in [128, 192, 256] {
+            prefetch_index(&self.bytes, self.bytes.len() + ahead);
+        }
         counted(&mut self.bytes, |bytes| {
             let mut head = [0; 15];
             head[0] = match op.action {
