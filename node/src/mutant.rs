@@ -28,3 +28,9 @@ pub(crate) fn trusts_snapshot() -> bool {
 pub(crate) fn trusts_new_owners() -> bool {
     active("read_owners_that_hold_nothing")
 }
+
+/// A new leader neither waits for the end of the last leader lease, nor asks its holder.
+#[inline]
+pub(crate) fn leads_without_handover() -> bool {
+    active("lead_without_handover")
+}

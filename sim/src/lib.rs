@@ -137,6 +137,9 @@ mod watch;
 #[cfg(madsim)]
 mod workload;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub use application::redis::SimRedis;
+#[cfg(madsim)]
 pub use {
     driver::Outcome,
     launch::run_and_tell,

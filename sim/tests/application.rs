@@ -1,6 +1,8 @@
 //! Tests of other people's code, as they write them. `simulation.rs` builds these for the simulator, and runs them.
 #![cfg(madsim)]
 
+#[path = "application/edits_at_one.rs"]
+mod edits_at_one;
 #[path = "application/failures.rs"]
 mod failures;
 #[path = "application/hosts.rs"]

@@ -160,18 +160,27 @@ fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
 
 #[test]
 #[ignore = "needs minutes to build the simulator"]
-fn the_judges_of_stalls_catch_their_deliberate_bugs() {
+fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
     for (mutant, test, complaint) in [
         ("wait_for_late_owners", "the_clients_of_a_node_without_a_copy", "has risen"),
         ("wait_for_late_owners", "the_first_edit_of_a_stall", "has waited"),
         ("wait_for_late_owners", "deletions_and_changes_of_expiry", "has waited"),
         ("call_late_owners", "the_rust_client_does_not_wait", "has risen"),
         ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
+        ("write_past_leader", "without_a_fault_every_answer", "is not exact"),
+        ("read_lagging_copy", "without_a_fault_every_answer", "missed its own edit"),
+        ("lead_without_handover", "an_orderly_restart_and", "an edit is lost"),
+        ("lead_without_comparing", "a_killed_leader_loses", "an edit is lost"),
+        ("outlive_leader_lease", "a_leader_that_is_cut_off", "without its lease"),
+        ("lock_in_place", "a_leader_that_is_cut_off", "granted a lock"),
+        ("repeat_lost_edit", "under_any_faults_no_edit", "run twice"),
+        ("patch_any_base", "under_any_faults_no_edit", "keep different values"),
     ] {
         let (mut cargo, _) = cargo("test").unwrap();
         cargo
             .args(["--test", "application", "--", test])
             .env("SHOAL_MUTANT", mutant)
+            .env("SHOAL_SHRINK", "0")
             .env("SHOAL_SEEDS", "1..20");
         let output = cargo.output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

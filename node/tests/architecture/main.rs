@@ -222,7 +222,7 @@ const KEPT: &Edges = &[
             "shoal_membership::env::snapshot_file",
             "shoal_membership::env::state_file",
             "shoal_sim::ending",
-"shoal_sim::steps::exchange",
+            "shoal_sim::steps::exchange",
             "shoal_node::metrics::process",
             "shoal_pages::page_cache",
             "shoal_store::flash::file",

@@ -17,6 +17,8 @@ mod log;
 #[cfg(madsim)]
 mod processes;
 #[cfg(madsim)]
+pub(crate) mod redis;
+#[cfg(madsim)]
 pub(crate) mod seed;
 #[cfg(madsim)]
 mod settings;

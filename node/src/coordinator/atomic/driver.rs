@@ -582,7 +582,7 @@ impl Driver {
         let mut slow = Owners::from_slice(&goal.targets);
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
         let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
-        let asks_all = view.has_edits_at_one() && !has_lease() && !mutant::active("lead_without_handover");
+        let asks_all = view.has_edits_at_one() && !has_lease() && !mutant::leads_without_handover();
         if asks_all {
             // If every round waited for an owner that has stalled, two leaders would keep outbidding each other.
             let has_stalled = |it: &&u16| {

@@ -62,7 +62,7 @@ impl Promises {
         let granted = self.get(vnode).and_then(|state| state.granted.as_ref());
         granted.is_some_and(|it| {
             it.claim.writer() != ballot.writer() && at <= it.lease.close().saturating_add(GRACE)
-        }) && !mutant::active("lead_without_handover")
+        }) && !mutant::leads_without_handover()
     }
 
     /// Ends the lease of the leader that has resigned at its `last` ballot, unless it has claimed another since.
