@@ -25,7 +25,7 @@ impl Coordinator {
         let mut suspects =
             Vec::from_iter(view.co_owners(vnode).filter(|it| !is_prompt(*it) || !view.is_ready(*it)));
         if suspects.is_empty() && has_leader {
-            suspects.extend(view.owners(vnode).first().filter(|it| Some(**it) != view.my_index()));
+            suspects.extend(view.leader(vnode).filter(|it| Some(*it) != view.my_index()));
         }
         suspects.into_iter().map(|owner| view.member(owner).node_id.to_string()).collect()
     }
