@@ -169,7 +169,7 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
         ("write_past_leader", "without_a_fault_every_answer", "is not exact"),
         ("read_lagging_copy", "without_a_fault_every_answer", "missed its own edit"),
-        ("lead_without_handover", "an_orderly_restart_and", "an edit is lost"),
+        ("lead_without_handover", "two_leaders_that_both", "an edit is lost"),
         ("lead_without_comparing", "a_killed_leader_loses", "an edit is lost"),
         ("outlive_leader_lease", "a_leader_that_is_cut_off", "without its lease"),
         ("lock_in_place", "a_leader_that_is_cut_off", "granted a lock"),

@@ -133,6 +133,26 @@ fn a_frozen_leader_undoes_nothing_when_it_wakes() {
 }
 
 #[test]
+fn two_leaders_that_both_reach_the_third_owner_lose_nothing() {
+    Simulation::with_nodes(3).run(async |cluster| {
+        let run = Run::begin(cluster.clone(), 3).await?;
+        let [leader, next, _] = run.owners()[..] else { unreachable!() };
+        run.beside(false, async || {
+            for (from, to) in [(leader, next), (next, leader)] {
+                cluster.apply(Step::Cut { from, to }).await;
+            }
+            sleep(run.time(1_500..2_500)).await;
+            for (from, to) in [(leader, next), (next, leader)] {
+                cluster.apply(Step::Mend { from, to }).await;
+            }
+        })
+        .await;
+        run.judge(|_| false).await;
+        Ok(())
+    });
+}
+
+#[test]
 fn a_leader_that_is_cut_off_takes_edits_only_for_a_moment_and_grants_no_lock() {
     Simulation::with_nodes(3).run(async |cluster| {
         let run = Run::begin(cluster.clone(), 3).await?;

@@ -515,6 +515,7 @@ impl Driver {
             has_regions,
             owners,
             may_have_evicted: local.store.may_have_evicted(),
+            must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
         };
 
         let witnesses = terms.witnesses();

@@ -31,6 +31,8 @@ pub(super) struct Evidence {
     pub(super) owners: usize,
     /// The leader may have evicted values.
     pub(super) may_have_evicted: bool,
+    /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
+    pub(super) must_hold: Option<u16>,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -145,11 +147,12 @@ impl Evidence {
         let is_expired = newest.state() == CopyState::Expired;
         // An owner with a slower clock may still show the value. An edit ends that, or else the tombstone on a quorum.
         let needs_tombstone = is_expired && !may_store_anew;
-        let is_on_quorum = self.goal.is_met(|owner| {
+        let holds = |owner| {
             let copy = self.promise(owner).and_then(|promise| promise.copies[place].as_ref());
             copy.filter(is_newest)
                 .is_some_and(|copy| (copy.is_accepted || !is_edit) && (copy.version.dead || !needs_tombstone))
-        });
+        };
+        let is_on_quorum = self.goal.is_met(holds) && self.must_hold.is_none_or(holds);
         let is_settled = Some(newest.stamp()) <= self.ballot.floor && !needs_tombstone;
         let may_spread = !(is_edit || (is_imported && is_evicted) || mutant::active("build_on_minority"));
         // An owner with more room may still hold an evicted edit.

@@ -510,7 +510,11 @@ impl Round {
         if is_refused || (self.is_transaction() && result.is_ok()) {
             self.cleared = Some(self.terms.ballot.tag);
         }
-        let maybe = self.has_edited && !is_refused && self.kind != Kind::Finishing;
+        // A leader that has just restarted runs no operation from before, but may decide their bases. They can be numbered anew.
+        let decisions = &self.decided.decisions;
+        let has_run_none =
+            !decisions.is_empty() && decisions.iter().all(|it| matches!(it, Decision::TooOld(_)));
+        let maybe = self.has_edited && !is_refused && !has_run_none && self.kind != Kind::Finishing;
         Step::End(result.map_err(|why| Failure { why, maybe }).map(|()| mem::take(&mut self.decided)))
     }
 }

@@ -84,6 +84,7 @@ impl Play {
             has_regions: false,
             owners: 3,
             may_have_evicted: false,
+            must_hold: None,
         };
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }

@@ -100,6 +100,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
         has_regions: false,
         owners: 3,
         may_have_evicted: false,
+        must_hold: None,
     }
 }
 
