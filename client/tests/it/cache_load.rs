@@ -121,6 +121,7 @@ async fn the_caller_that_refreshes_gets_the_new_value_or_else_the_present_one() 
     let cache = Cache::from(cluster.connect().await);
     let read = async |row: Result<&'static str, NoRow>| {
         let load = async || {
+            // A refresh is due when a load takes about as long as the value has left. A longer sleep only makes that more likely.
             tokio::time::sleep(Duration::from_millis(10)).await;
             row
         };

@@ -54,9 +54,31 @@ impl fmt::Debug for Key {
     }
 }
 
+/// The whole key as text. Bytes that are not UTF-8 are escaped.
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let chunks = self.0.utf8_chunks().map(|it| format!("{}{}", it.valid(), it.invalid().escape_ascii()));
+        f.pad(&String::from_iter(chunks))
+    }
+}
+
+impl TryFrom<&str> for Key {
+    type Error = KeyTooLong;
+
+    fn try_from(text: &str) -> Result<Self, KeyTooLong> {
+        Self::new(text.to_owned())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_is_displayed_as_it_is() {
+        assert_eq!(format!("{:6}|", Key::try_from("café").unwrap()), "café  |");
+        assert_eq!(Key::new(&b"a\xffb"[..]).unwrap().to_string(), r"a\xffb");
+    }
 
     #[test]
     fn a_key_may_be_empty_or_64_kib_but_no_longer() {
