@@ -28,9 +28,8 @@ pub(crate) struct Attempt {
 pub(crate) type Reply = Result<Result<Answer, ClientError>, oneshot::error::RecvError>;
 
 impl Attempt {
-    /// An attempt that begins now. It gives its room back when it is dropped.
-    pub(crate) fn new(index: u16, node: Arc<Node>, ticket: Ticket, room: Room) -> Self {
-        let begun = Instant::now();
+    /// An attempt that has just `begun`. It gives its room back when it is dropped.
+    pub(crate) fn new(index: u16, node: Arc<Node>, ticket: Ticket, room: Room, begun: Instant) -> Self {
         Self { node, index, ticket, begun, looked_after: false, is_slow: false, _room: room }
     }
 }

@@ -29,7 +29,8 @@ use crate::stats::Counters;
 use crate::timeline::{self, OpenCall};
 use crate::topology::{Topologies, Topology};
 use crate::{
-    Activity, ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, follow, seed, token,
+    Activity, ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, command, follow, seed,
+    token,
 };
 use bytes::Bytes;
 use shoal_membership::ring;
@@ -37,7 +38,7 @@ use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Value, WriterId};
 use shoal_proto::wire::admin::v1::{StatusRequest, admin_client::AdminClient};
 use shoal_proto::wire::kv::v1::{self as kv, kv_client::KvClient, operation::Op};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     pub(crate) counters: Arc<Counters>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) loads: Loads,
+    pub(crate) commands: OnceLock<command::Table>,
     session: Session,
     way: Way,
 }
@@ -97,7 +99,15 @@ impl Client {
             }
         };
         let loads = Loads::new(seed);
-        let shared = Shared { config, counters, heard, loads, session: Session::default(), way };
+        let shared = Shared {
+            config,
+            counters,
+            heard,
+            loads,
+            commands: OnceLock::new(),
+            session: Session::default(),
+            way,
+        };
         Ok(Self { shared: Arc::new(shared), consistency: None, session: None, keeps_copies: true })
     }
 
@@ -149,16 +159,14 @@ impl Client {
         let (options, fetch) = (&options, fetching.as_ref().map(|fetching| fetching.fetch.clone()));
         let (key, consistency) = (key.into_bytes(), self.level(options));
         let mut op = Op::Get(kv::GetRequest { key, consistency, deadline_ms: 0, session: None });
-        if self.session.is_some() {
-            return self.call_fetching(op, options, fetch).await?.try_into();
-        }
-        let (begun, plain) = (Instant::now(), op.clone());
-        self.shared.session.hold_read(&mut op);
-        match self.call_fetching(op, options, fetch).await {
-            Err(ClientError::SessionUnmet(_)) => {
+        // Only the client's own session gives way.
+        let plain = if self.session.is_none() { self.shared.session.hold_read(&mut op) } else { None };
+        let begun = Instant::now();
+        match self.call_fetching(op, options, fetch, begun).await {
+            Err(ClientError::SessionUnmet(_)) if let Some(plain) = plain => {
                 let left = self.patience(options).saturating_sub(begun.elapsed());
                 let options = CallOptions { timeout: Some(left), ..*options };
-                let mut found: Found = self.call(plain, &options).await?.try_into()?;
+                let mut found: Found = Box::pin(self.call(*plain, &options)).await?.try_into()?;
                 found.outcome.stale = true;
                 Ok(found)
             }
@@ -338,7 +346,7 @@ impl Client {
     }
 
     fn call(&self, op: Op, options: &CallOptions) -> impl Future<Output = Result<Answer, ClientError>> {
-        self.call_fetching(op, options, None)
+        self.call_fetching(op, options, None, Instant::now())
     }
 
     async fn call_fetching(
@@ -346,6 +354,7 @@ impl Client {
         mut op: Op,
         options: &CallOptions,
         fetch: Option<Arc<Fetch>>,
+        begun: Instant,
     ) -> Result<Answer, ClientError> {
         let Shared { counters, way, .. } = &*self.shared;
         let (patience, about) = (self.patience(options), key(&op).clone());
@@ -355,14 +364,19 @@ impl Client {
         let request = crate::trace::request(&op);
         let open = OpenCall::begin(&about, writing.is_some(), || timeline::plain_request(&op));
         let (name, _, level) = crate::trace::describe(&op);
-        let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
+        let mut span = CallSpan::begin(name, level);
         let answer = match way {
-            Way::Contact(contact) => contact.call(op, patience, fetch).await,
+            Way::Contact(contact) => {
+                let answer = Box::pin(contact.call(op, patience, fetch)).await;
+                counters.latency.record(begun.elapsed());
+                answer
+            }
             Way::Owners { cluster, .. } => {
                 let (op, kind) = tagged(op, cluster, seen);
                 let slot = ring::slot(key(&op));
-                let course = Course::new(cluster, op, kind, slot, patience, &mut span).fetching(fetch);
-                let answer = course.with_fallback(self.session.is_none()).run().await;
+                let mut course = Course::new(cluster, op, kind, slot, (begun, patience), &mut span);
+                let answer = course.fetching(fetch).with_fallback(self.session.is_none()).run().await;
+                counters.latency.record(course.took());
                 if let Ok(answer) = &answer {
                     tags(answer).into_iter().flatten().for_each(|tag| cluster.heard.tag(tag));
                 }
@@ -372,7 +386,6 @@ impl Client {
         if let (Some(writing), Ok(answer @ (Answer::Set(_) | Answer::Delete(_)))) = (&mut writing, &answer) {
             writing.tag = tags(answer)[0];
         }
-        counters.latency.record(begun.elapsed());
         span.end(answer.as_ref().map(crate::trace::summary));
         open.end(answer.as_ref(), timeline::plain_answer);
         request.iter().for_each(|request| crate::trace::answer(request, &answer));

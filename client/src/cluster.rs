@@ -1,6 +1,6 @@
 //! What all calls of a routing client share.
 
-use crate::config::ClientConfig;
+use crate::config::{ClientConfig, JOINED_CALLS};
 use crate::heard::Heard;
 use crate::link::Manner;
 use crate::node::Node;
@@ -42,6 +42,7 @@ pub(crate) struct Routes {
     leaders: Router,
     /// As the router counts them; `None` while nobody knows where the node is.
     nodes: Vec<Option<Arc<Node>>>,
+    heard: Arc<Heard>,
 }
 
 impl Routes {
@@ -53,6 +54,21 @@ impl Routes {
     /// The best node for `slot` that is not among `tried`. Owners that are late at `now` come after the others.
     pub(crate) fn next_prompt(&self, slot: u16, tried: &[u16], now: Duration) -> Option<(u16, &Arc<Node>)> {
         self.choose(&self.router, slot, tried, Some(now))
+    }
+
+    /// The best node for `slot`, or an owner as good for which more calls are about to leave. A message costs far more than a call in it.
+    pub(crate) fn in_company(&self, slot: u16, now: Duration) -> Option<(u16, &Arc<Node>)> {
+        let mut best = self.next_prompt(slot, &[], now)?;
+        for index in self.router.equals(slot, best.0) {
+            if let Some(node) = &self.nodes[usize::from(index)]
+                && (best.1.queued() + 1..JOINED_CALLS).contains(&node.queued())
+                && node.lateness(now).is_zero()
+                && node.experience(now) == Experience::Good
+            {
+                best = (index, node);
+            }
+        }
+        Some(best)
     }
 
     /// The best node for an atomic operation, which every node forwards to the first living owner.
@@ -68,7 +84,7 @@ impl Routes {
     /// The node at `index`, unless its breaker is open.
     pub(crate) fn sound(&self, index: u16) -> Option<(u16, &Arc<Node>)> {
         let node = self.nodes.get(usize::from(index))?.as_ref()?;
-        (node.experience() != Experience::Bad).then_some((index, node))
+        (node.experience(self.heard.now()) != Experience::Bad).then_some((index, node))
     }
 
     /// The number of `node`, if it is still among them.
@@ -85,7 +101,8 @@ impl Routes {
         now: Option<Duration>,
     ) -> Option<(u16, &Arc<Node>)> {
         let node = |index: u16| self.nodes.get(usize::from(index)).and_then(Option::as_ref);
-        let experience = |index| node(index).map_or(Experience::None, |node| node.experience());
+        let time = now.unwrap_or_else(|| self.heard.now());
+        let experience = |index| node(index).map_or(Experience::None, |node| node.experience(time));
         let lateness = |index| node(index).zip(now).map_or(Duration::ZERO, |(node, now)| node.lateness(now));
         let index = router.next(slot, tried, experience, lateness)?;
         Some((index, node(index)?))
@@ -109,6 +126,7 @@ impl Cluster {
             router: Router::blind(seeds.len()),
             leaders: Router::blind(seeds.len()),
             nodes: seeds.iter().map(node).collect(),
+            heard: heard.clone(),
         };
         Self {
             recent_writes: RecentWrites::default(),
@@ -214,7 +232,7 @@ impl Cluster {
         let nodes = current.nodes.iter().chain(&leaving).map(&mut node).collect();
         let router = Router::new(current.clone(), &leaving, self.config.zone.as_deref());
         let leaders = Router::new(current.clone(), &leaving, None);
-        self.routes.store(Arc::new(Routes { router, leaders, nodes, topologies }));
+        self.routes.store(Arc::new(Routes { router, leaders, nodes, topologies, heard: self.heard.clone() }));
     }
 }
 
@@ -247,6 +265,27 @@ mod tests {
 
     fn addresses(cluster: &Cluster) -> Vec<String> {
         cluster.routes().nodes.iter().flatten().map(|node| node.address.clone()).collect()
+    }
+
+    /// It never yields, so the jobs stay in their queues and nothing is dialled.
+    #[tokio::test]
+    async fn a_call_joins_those_that_wait_for_an_owner_that_is_as_good() {
+        let (cluster, mut told) = (cluster(), told(7, 1, 4, 3, vec![0, 1, 2]));
+        told.nodes[2].ready = false;
+        cluster.take(told.try_into().unwrap());
+        let routes = cluster.routes();
+        let after_queuing = |index: usize, jobs| {
+            let node = routes.nodes[index].as_ref().unwrap();
+            node.on_success(Duration::ZERO);
+            (0..jobs).for_each(|_| {
+                assert!(node.try_submit(crate::call::Job::Channel(tokio::sync::oneshot::channel().0)))
+            });
+            routes.in_company(0, Duration::ZERO).unwrap().0
+        };
+        assert_eq!(after_queuing(3, 1), 0, "no owner");
+        assert_eq!(after_queuing(2, 1), 0, "rebuilding");
+        assert_eq!(after_queuing(1, 1), 1);
+        assert_eq!(after_queuing(1, JOINED_CALLS), 0, "full");
     }
 
     #[tokio::test]

@@ -8,12 +8,18 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
 pub(crate) const LISTED_ELEMENTS: usize = 10_000;
 /// Their bytes. No collection holds more.
 pub(crate) const LISTED_BYTES: usize = shoal_proto::types::MAX_VALUE_BYTES;
+/// Arguments of a command. A message has room for a few more parts.
+pub(crate) const COMMAND_ARGUMENTS: usize = 16_000;
+/// Their bytes.
+pub(crate) const COMMAND_BYTES: usize = 11 * 1024 * 1024;
 /// Calls that may wait to be sent on one stream; further ones wait for room until their timeout.
 pub(crate) const QUEUED_CALLS: usize = 1_024;
 /// Calls sent on one stream and not yet answered.
 pub(crate) const CALLS_IN_FLIGHT: usize = 1_024;
 /// Calls in one message.
 pub(crate) const BATCH_CALLS: usize = 256;
+/// A message with so many calls draws no more away from other owners, so that a large batch keeps all of them busy.
+pub(crate) const JOINED_CALLS: usize = 64;
 /// Bytes of keys and values after which a message takes no further call.
 pub(crate) const BATCH_BYTES: usize = 256 * 1024;
 /// How long past its deadline an answer may still come before the node counts as silent.
@@ -101,7 +107,8 @@ pub struct ClientConfig {
     /// goes to the next node, else waits, else fails with [`ClientError::Overloaded`](crate::ClientError::Overloaded).
     pub in_flight_per_node: usize,
     /// How long a read waits before a second node is asked as well. With `None` this follows the round trips to each node: a read
-    /// or a small `set` asks a second owner as soon as the first is late, and all calls avoid a late owner. A fixed time turns both off.
+    /// or a small `set` asks a second owner as soon as the first is late, and all calls avoid a late owner. Concurrent reads also gather
+    /// at one of their owners. A fixed time turns all of that off.
     pub hedge_after: Option<Duration>,
     /// What all randomness of the client is drawn from; `None` draws it from the operating system. Clients of one cluster
     /// need different seeds, because the numbers of their atomic operations must differ.

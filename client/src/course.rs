@@ -12,7 +12,7 @@ use crate::span::CallSpan;
 use crate::{ClientError, mutant};
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::Tag;
-use shoal_proto::wire::kv::v1::operation::Op;
+use shoal_proto::wire::kv::v1::{Consistency, operation::Op};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,8 @@ pub(crate) struct Course<'a> {
     /// The first attempt of a read follows this write of the client.
     written: Option<Written>,
     begun: Instant,
+    /// When the call last woke. One reading of the clock serves all that it then decides.
+    woken: Instant,
     deadline: Instant,
     /// Nodes this round has been to.
     tried: SmallVec<[u16; 8]>,
@@ -94,10 +96,9 @@ impl<'a> Course<'a> {
         op: Op,
         kind: Kind,
         slot: u16,
-        patience: Duration,
+        (begun, patience): (Instant, Duration),
         span: &'a mut CallSpan,
     ) -> Self {
-        let begun = Instant::now();
         let patience =
             if mutant::active("wait_past_deadline") { patience + Duration::from_secs(5) } else { patience };
         let follows_writes = kind == Kind::Read
@@ -116,6 +117,7 @@ impl<'a> Course<'a> {
             kind,
             slot,
             begun,
+            woken: begun,
             deadline: begun + patience,
             tried: SmallVec::new(),
             rounds: 0,
@@ -134,13 +136,13 @@ impl<'a> Course<'a> {
     }
 
     /// The result may become a copy.
-    pub(crate) fn fetching(mut self, fetch: Option<Arc<Fetch>>) -> Self {
+    pub(crate) fn fetching(&mut self, fetch: Option<Arc<Fetch>>) -> &mut Self {
         self.fetch = fetch;
         self
     }
 
     /// If the caller then reads without the session, half of the time is left for that. A frozen owner would take all of it.
-    pub(crate) fn with_fallback(mut self, has_fallback: bool) -> Self {
+    pub(crate) fn with_fallback(&mut self, has_fallback: bool) -> &mut Self {
         if has_fallback {
             self.unmet_deadline = self.begun + (self.deadline - self.begun) / 2;
         }
@@ -148,13 +150,22 @@ impl<'a> Course<'a> {
     }
 
     /// Goes on until an attempt is answered, nothing more can be tried, or the time is up.
-    pub(crate) async fn run(mut self) -> Result<Answer, ClientError> {
-        self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet))
+    pub(crate) async fn run(&mut self) -> Result<Answer, ClientError> {
+        self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet.take()))
+    }
+
+    /// How long it has run.
+    pub(crate) fn took(&self) -> Duration {
+        self.woken - self.begun
     }
 
     async fn attempt_all(&mut self) -> Result<Answer, ClientError> {
         self.cluster.earn();
-        self.start().await?;
+        // What is rare is boxed, because every call would pay for copying its state.
+        match self.launch() {
+            Launch::Started => {}
+            failed => Box::pin(self.start_after(failed)).await?,
+        }
         loop {
             let (at, alarm) = self.alarm();
             let event = tokio::select! {
@@ -162,6 +173,7 @@ impl<'a> Course<'a> {
                 (index, answer) = first_answer(&mut self.running) => Event::Answered(index, answer),
                 () = sleep_until(at) => Event::Rang(alarm),
             };
+            self.woken = Instant::now();
             match event {
                 Event::Answered(index, answer) => {
                     let attempt = self.running.remove(index);
@@ -172,10 +184,10 @@ impl<'a> Course<'a> {
                             self.cluster.note_write(self.slot, node);
                             return Ok(answer);
                         }
-                        Err(error) => self.go_on(error).await?,
+                        Err(error) => Box::pin(self.go_on(error)).await?,
                     }
                 }
-                Event::Rang(Alarm::LookAfter) => self.look_after().await?,
+                Event::Rang(Alarm::LookAfter) => Box::pin(self.look_after()).await?,
                 Event::Rang(Alarm::Hedge) => self.hedge(),
                 Event::Rang(Alarm::HedgeIfLate) => self.hedge_if_late(),
                 Event::Rang(Alarm::Slow) => self.overtake(),
@@ -226,8 +238,13 @@ impl<'a> Course<'a> {
 
     /// Makes an attempt on the best node left; waits for room or for another round if it must.
     async fn start(&mut self) -> Result<(), ClientError> {
+        let launch = self.launch();
+        self.start_after(launch).await
+    }
+
+    async fn start_after(&mut self, mut launch: Launch) -> Result<(), ClientError> {
         loop {
-            let crowded = match self.launch() {
+            let crowded = match launch {
                 Launch::Started => return Ok(()),
                 Launch::Crowded(index, node) => Some((index, node)),
                 Launch::NobodyLeft => None,
@@ -235,7 +252,9 @@ impl<'a> Course<'a> {
             match crowded {
                 Some((index, node)) => {
                     // Who waits for longer is served too late to be of use, and takes the room of those who are not late yet.
-                    let Ok(Some(room)) = timeout(self.left() / 2, node.room()).await else {
+                    let room = timeout(self.left() / 2, node.room()).await;
+                    self.woken = Instant::now();
+                    let Ok(Some(room)) = room else {
                         let why = "too many calls are in flight to every node that could be asked";
                         return Err(retry::last(ClientError::Overloaded(why.into()), self.maybe));
                     };
@@ -246,6 +265,7 @@ impl<'a> Course<'a> {
                 }
                 None => self.next_round().await?,
             }
+            launch = self.launch();
         }
     }
 
@@ -287,19 +307,33 @@ impl<'a> Course<'a> {
     /// The best node that is left.
     fn best<'r>(&self, routes: &'r Routes) -> Option<(u16, &'r Arc<Node>)> {
         match self.now() {
+            Some(now) if self.tried.is_empty() && self.suits_any_owner() => routes.in_company(self.slot, now),
             Some(now) => routes.next_prompt(self.slot, &self.tried, now),
             None => routes.next(self.slot, &self.tried),
+        }
+    }
+
+    /// A write below QUORUM stays with the first owner, whose next atomic operation then sees it. So does a read that may become a copy.
+    fn suits_any_owner(&self) -> bool {
+        match &self.op {
+            Op::Get(get) => self.fetch.is_none() && get.consistency() != Consistency::Linearizable,
+            Op::Set(set) => set.consistency() == Consistency::Quorum,
+            Op::Delete(_) | Op::Expire(_) => false,
         }
     }
 
     /// The time by which nodes are late; `None` if the client hedges after a fixed time, and avoids nobody.
     fn now(&self) -> Option<Duration> {
         let avoids_late = self.cluster.config.hedge_after.is_none() && !mutant::active("call_late_owners");
-        avoids_late.then(|| self.cluster.heard.now())
+        avoids_late.then(|| self.time())
+    }
+
+    fn time(&self) -> Duration {
+        self.cluster.heard.time_at(self.woken)
     }
 
     fn attempt(&mut self, index: u16, node: Arc<Node>, room: Room) -> Job {
-        node.on_call();
+        node.on_call(self.time());
         self.span.attempt(&node.address);
         if mutant::active("retry_new_tag")
             && self.kind != Kind::Untagged
@@ -309,7 +343,7 @@ impl<'a> Course<'a> {
             set_tag(&mut self.op, tag.map_or(0, Tag::to_bits));
         }
         let (call, ticket) = Call::new(self.op.clone(), self.deadline, self.fetch.clone());
-        self.running.push(Attempt::new(index, node, ticket, room));
+        self.running.push(Attempt::new(index, node, ticket, room, self.woken));
         Job::Call(call)
     }
 
@@ -321,11 +355,11 @@ impl<'a> Course<'a> {
             let error = self.refusal.take().unwrap_or(ClientError::Connect { attempts });
             return Err(retry::last(error, self.maybe));
         };
+        sleep_until(wake.min(self.deadline)).await;
+        self.woken = Instant::now();
         if wake >= self.deadline {
-            sleep_until(self.deadline).await;
             return Err(self.time_is_up());
         }
-        sleep_until(wake).await;
         self.routes = self.cluster.routes();
         self.tried.clear();
         if !std::mem::take(&mut self.unreached).is_empty() {
@@ -367,8 +401,8 @@ impl<'a> Course<'a> {
                 | ClientError::TagTooOld(_)
                 | ClientError::PermissionDenied(_)
                 | ClientError::OutOfMemory { .. },
-            ) => attempt.node.on_success(),
-            Err(error) if error.is_over_quota() => attempt.node.on_success(),
+            ) => attempt.node.on_success(self.time()),
+            Err(error) if error.is_over_quota() => attempt.node.on_success(self.time()),
             // A node that reaches no other is as good as gone to those who need several.
             Err(_) => attempt.node.on_failure(),
         }

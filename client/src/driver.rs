@@ -2,7 +2,7 @@
 
 use crate::ClientError;
 use crate::call::{Answer, Call, Job};
-use crate::config::{BATCH_BYTES, BATCH_CALLS, CALLS_IN_FLIGHT, PATIENCE};
+use crate::config::{BATCH_BYTES, BATCH_CALLS, CALLS_IN_FLIGHT, KEEP_ALIVE, PATIENCE};
 use crate::copies::{Pending, StreamCopies};
 use crate::heard::Heard;
 use crate::link::{Dialler, Link};
@@ -11,6 +11,8 @@ use shoal_membership::Lateness;
 use shoal_proto::copies::ReadHints;
 use shoal_proto::wire::kv::v1::{Operation, PipelineRequest, PipelineResponse, operation::Op};
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -154,7 +156,8 @@ impl Conversation {
     }
 
     async fn hold(mut self, queue: &mut Queue) -> End {
-        let requests = self.link.requests.clone();
+        // It is set again only when it has rung, because to set a timer costs as much as to send a call.
+        let mut check = pin!(sleep_until(self.checked_at + PATIENCE));
         let mut closing = false;
         loop {
             if closing {
@@ -165,56 +168,60 @@ impl Conversation {
             }
             let has_room = !closing && self.outstanding.len() < CALLS_IN_FLIGHT;
             let probe_at = Some(self.heard_at + PROBE_AFTER).filter(|at| self.needs_probe(*at));
-            tokio::select! {
+            let is_watched = !self.outstanding.is_empty() || !self.link.requests.has_pings();
+            let Link { requests, replies, .. } = &mut self.link;
+            let next = tokio::select! {
                 biased;
-                message = self.link.replies.message() => match message {
-                    Ok(Some(message)) => self.settle(message),
-                    Ok(None) => return End::Broken,
-                    Err(status) => {
-                        tracing::debug!(%status, "connection lost");
-                        return End::Broken;
+                message = replies.next() => match message {
+                    Ok(message) => {
+                        self.settle(message);
+                        continue;
                     }
+                    Err(error) => Err(error),
                 },
-                () = sleep_until(self.checked_at + PATIENCE), if !self.outstanding.is_empty() => {
+                () = &mut check, if is_watched => {
                     if self.node_is_silent() {
                         tracing::debug!("the node no longer answers");
                         return End::Broken;
                     }
+                    check.as_mut().reset(self.checked_at + PATIENCE);
+                    continue;
                 }
                 // The place in the outgoing stream comes first: calls gather while it is taken.
-                taken = async { Ok::<_, mpsc::error::SendError<()>>((requests.reserve().await?, queue.next_until(probe_at).await)) },
-                    if has_room => match taken {
-                    Ok((place, Next::Job(job))) => {
-                        let operations = self.gather(job, queue);
-                        if !operations.is_empty() {
-                            place.send(self.message(operations));
-                        }
-                    }
-                    Ok((place, Next::TimeIsUp)) => {
-                        let probe = self.probe();
-                        place.send(self.message(vec![probe]));
-                    }
-                    Ok((_, Next::NoMoreJobs)) => closing = true,
-                    Err(_) => return End::Broken,
-                },
+                next = async {
+                    requests.room().await?;
+                    if has_room { Ok(queue.next_until(probe_at).await) } else { pending().await }
+                } => next,
+            };
+            let now = Instant::now();
+            let operations = match next {
+                Ok(Next::Job(job)) => self.gather(job, queue, now),
+                Ok(Next::TimeIsUp) => vec![self.probe(now)],
+                Ok(Next::NoMoreJobs) => {
+                    closing = true;
+                    continue;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "connection lost");
+                    return End::Broken;
+                }
+            };
+            if !operations.is_empty() {
+                self.waits.begin(now);
+                self.link.requests.put(PipelineRequest { operations, sent_ms: self.clock.read(now) });
             }
         }
     }
 
-    fn message(&self, operations: Vec<Operation>) -> PipelineRequest {
-        let now = Instant::now();
-        self.waits.begin(now);
-        PipelineRequest { operations, sent_ms: self.clock.read(now) }
-    }
-
-    /// Calls avoid a late node, so only a probe can show that it has stalled again.
+    /// Calls avoid a late node, so only a probe can show that it has stalled again. Probes also keep an idle connection alive.
     fn needs_probe(&self, at: Instant) -> bool {
-        self.outstanding.is_empty() && self.waits.is_late(at)
+        let is_idle = || !self.link.requests.has_pings() && self.checked_at >= at + KEEP_ALIVE;
+        self.outstanding.is_empty() && (self.waits.is_late(at) || is_idle())
     }
 
     /// An operation that asks for nothing. Every release refuses it at once, and counts no request.
-    fn probe(&mut self) -> Operation {
-        let (id, now) = (ReadHints::default().id(self.next_id), Instant::now());
+    fn probe(&mut self, now: Instant) -> Operation {
+        let id = ReadHints::default().id(self.next_id);
         (self.next_id, self.checked_at) = (self.next_id + 1, now);
         self.outstanding
             .insert(id, Outstanding { reply: None, sent_at: now, fetch: None, deadline: now + PATIENCE });
@@ -222,9 +229,8 @@ impl Conversation {
     }
 
     /// Everything that waits, as far as one message takes it.
-    fn gather(&mut self, first: Job, queue: &mut Queue) -> Vec<Operation> {
-        let now = Instant::now();
-        let (mut operations, mut bytes) = (Vec::new(), 0);
+    fn gather(&mut self, first: Job, queue: &mut Queue, now: Instant) -> Vec<Operation> {
+        let (mut operations, mut bytes) = (Vec::with_capacity(BATCH_CALLS.min(1 + queue.jobs.len())), 0);
         let mut next = Some(first);
         while let Some(job) = next {
             match job {
@@ -298,6 +304,9 @@ impl Conversation {
     /// Forgets calls that are long overdue. A node that let them pass and says nothing else either has died silently.
     fn node_is_silent(&mut self) -> bool {
         let now = Instant::now();
+        if now < self.checked_at + PATIENCE {
+            return false;
+        }
         self.checked_at = now;
         let sent = self.outstanding.len();
         self.outstanding.retain(|_, call| now < call.deadline + PATIENCE);

@@ -37,7 +37,7 @@ impl Following {
     async fn forever(mut self, mut watch: Option<Watch>) {
         loop {
             match watch.take() {
-                Some(Watch { first, changes }) => self.follow(first, changes).await,
+                Some(Watch { first, changes, .. }) => self.follow(first, changes).await,
                 None => self.rest().await,
             }
             watch = self.open().await;

@@ -23,6 +23,7 @@
 //!
 //! - [`Cache::open`] explains the URL, [`Call`] the options of a call, and [`Error`] whether a retry is safe.
 //! - [`Cache::get_or_load`] and [`Cache::get_or_load_many`] load a missing value once for the whole cluster.
+//! - [`Cache::command`] and [`Cache::query`] run any command of Redis on keys, and scripts.
 //! - `Cache::typed` needs the feature `serde`, which is on by default. [`codec`] allows other formats.
 //! - [`Stats`] has hits, misses and percentiles. Requests are `tracing` spans of the target `shoal_client::spans`, at the level `debug`.
 //! - The [`Client`] below a cache has [`collections`], compare-and-set, rate limits, administration, and each answer's [`Outcome`].
@@ -42,6 +43,7 @@ mod clock;
 mod cluster;
 mod cluster_config;
 pub mod collections;
+mod command;
 mod config;
 mod contact;
 mod copies;
@@ -60,6 +62,7 @@ mod members;
 mod mutant;
 mod node;
 mod outcome;
+mod pipe;
 mod recent_writes;
 mod recovery;
 mod regions;
@@ -89,6 +92,7 @@ pub use cache::{Cache, Call, Error, LockGuard, NoLoader, ToKey, codec};
 pub use cells::Cells;
 pub use client::Client;
 pub use cluster_config::{Configuration, Configured, QuotaUsage, Setting, SingleSlotDatabase};
+pub use command::{FromReply, Reply, ToArguments};
 pub use config::{CallOptions, ClientConfig, Routing};
 pub use error::ClientError;
 pub use explain::{Explanation, Held, OwnerCopy};

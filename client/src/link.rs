@@ -2,10 +2,9 @@ use crate::TlsConfig;
 use crate::config::{ClientConfig, KEEP_ALIVE, MAX_MESSAGE_BYTES};
 use crate::error::{ClientError, Unreached};
 use crate::heard::Heard;
+use crate::pipe::{self, Replies, Requests};
 use crate::token::{self, Token};
-use shoal_proto::wire::kv::v1::{
-    PipelineRequest, PipelineResponse, TopologyRequest, TopologyResponse, kv_client::KvClient,
-};
+use shoal_proto::wire::kv::v1::{TopologyRequest, TopologyResponse, kv_client::KvClient};
 use std::{error::Error, iter, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -16,14 +15,15 @@ use tonic::{Code, Streaming};
 /// An open pipeline to one node.
 pub(crate) struct Link {
     pub(crate) channel: Channel,
-    pub(crate) requests: mpsc::Sender<PipelineRequest>,
-    pub(crate) replies: Streaming<PipelineResponse>,
+    pub(crate) requests: Requests,
+    pub(crate) replies: Replies,
 }
 
 /// A node's word on the topology: the first message, and the stream of those that follow whenever it changes.
 pub(crate) struct Watch {
     pub(crate) first: TopologyResponse,
     pub(crate) changes: Streaming<TopologyResponse>,
+    offers_frames: bool,
 }
 
 /// How nodes are dialled.
@@ -92,18 +92,36 @@ impl Watch {
 impl Manner {
     async fn link(&self, address: &str, heard: Option<&Heard>) -> Result<Link, Unreached> {
         self.in_time(async {
+            let begun = Instant::now();
             let channel = self.channel(address).await?;
-            if let Some(heard) = heard {
-                greet(&channel, self, heard).await?;
+            if let Some(heard) = heard
+                && greet(&channel, self, heard).await?.is_some_and(|watch| watch.offers_frames)
+                // A second connection to a distant node would not be ready in time.
+                && begun.elapsed() < self.patience / 4
+                && let Some((requests, replies)) = self.frames(address).await
+            {
+                return Ok(Link { channel, requests, replies });
             }
-            // One message on its way is enough: calls that come meanwhile travel together in the next.
             let (requests, stream) = mpsc::channel(1);
             let mut request = token::request(self.token.as_ref(), ReceiverStream::new(stream));
             request.metadata_mut().insert(shoal_proto::copies::HEADER, 1_u16.into());
             let replies = client(&channel).pipeline(request).await?.into_inner();
-            Ok(Link { channel, requests, replies })
+            Ok(Link {
+                channel,
+                requests: Requests::Grpc(requests),
+                replies: Replies::Grpc(Box::new(replies)),
+            })
         })
         .await
+    }
+
+    /// `None` if they do not get through, as behind a proxy for HTTP/2. It leaves time to fall back to gRPC.
+    async fn frames(&self, address: &str) -> Option<(Requests, Replies)> {
+        let opening = pipe::frames(address, self.tls.as_ref(), self.token.as_ref());
+        let opened = timeout(self.patience / 4, opening).await.unwrap_or_else(|late| Err(late.into()));
+        opened
+            .inspect_err(|error| tracing::debug!(address, %error, "no frames, so the pipeline uses gRPC"))
+            .ok()
     }
 
     /// Puts what is behind an error of the transport into words, where that is known.
@@ -163,19 +181,21 @@ impl Manner {
 /// Learns the node's cluster, its clock and its topology.
 async fn greet(channel: &Channel, manner: &Manner, heard: &Heard) -> Result<Option<Watch>, Unreached> {
     let asked = Instant::now();
-    let mut changes =
+    let response =
         match client(channel).topology(token::request(manner.token.as_ref(), TopologyRequest {})).await {
-            Ok(changes) => changes.into_inner(),
+            Ok(response) => response,
             Err(status) if status.code() == Code::Unimplemented => return Ok(None),
             Err(status) => return Err(status.into()),
         };
+    let offers_frames = response.metadata().contains_key(shoal_proto::frames::HEADER);
+    let mut changes = response.into_inner();
     let first = changes.message().await?;
     let first = first.ok_or_else(|| "the node ended the stream".to_owned())?;
     if !heard.admits(first.cluster_id) {
         return Err(format!("{} belongs to another cluster", first.node_id).into());
     }
     heard.clock(first.clock_ms, asked.elapsed());
-    Ok(Some(Watch { first, changes }))
+    Ok(Some(Watch { first, changes, offers_frames }))
 }
 
 fn client(channel: &Channel) -> KvClient<Channel> {

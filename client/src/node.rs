@@ -93,6 +93,12 @@ impl Node {
         })
     }
 
+    /// How many calls wait for the message that the next one would travel in.
+    pub(crate) fn queued(&self) -> usize {
+        let stream = &self.streams[self.turn.load(Ordering::Relaxed) % self.streams.len()];
+        stream.jobs.get().map_or(0, |jobs| QUEUED_CALLS - jobs.capacity())
+    }
+
     /// The next stream in turn. Its task is started by the first job.
     fn stream(&self) -> &mpsc::Sender<Job> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
@@ -108,8 +114,8 @@ impl Node {
     }
 
     /// What calls to it have come to of late.
-    pub(crate) fn experience(&self) -> Experience {
-        let (breaker, now) = (self.breaker.lock(), self.heard.now());
+    pub(crate) fn experience(&self, now: Duration) -> Experience {
+        let breaker = self.breaker.lock();
         if breaker.is_open(now) {
             Experience::Bad
         } else if breaker.is_answering(now) {
@@ -129,12 +135,12 @@ impl Node {
         self.streams.iter().map(|stream| stream.lateness.timeout()).min().unwrap_or_default()
     }
 
-    pub(crate) fn on_call(&self) {
-        self.breaker.lock().on_call(self.heard.now());
+    pub(crate) fn on_call(&self, now: Duration) {
+        self.breaker.lock().on_call(now);
     }
 
-    pub(crate) fn on_success(&self) {
-        self.breaker.lock().on_success(self.heard.now());
+    pub(crate) fn on_success(&self, now: Duration) {
+        self.breaker.lock().on_success(now);
     }
 
     pub(crate) fn on_failure(&self) {

@@ -36,7 +36,7 @@ pub(crate) struct Router {
     places: Vec<Place>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Place {
     live: bool,
     ready: bool,
@@ -87,6 +87,14 @@ impl Router {
         nodes.nth(turn)
     }
 
+    /// The owners of `slot` that the topology ranks with `node`.
+    pub(crate) fn equals(&self, slot: u16, node: u16) -> impl Iterator<Item = u16> {
+        let owners = self.topology.iter().flat_map(move |topology| topology.preference_list(slot));
+        owners
+            .copied()
+            .filter(move |owner| self.places[usize::from(*owner)] == self.places[usize::from(node)])
+    }
+
     /// The best node for `slot` that is not among `tried`.
     pub(crate) fn next(
         &self,
@@ -105,7 +113,14 @@ impl Router {
             let place = &self.places[usize::from(*node)];
             (trouble(*node), !place.ready, lateness(*node), !place.near, place.standing, *position)
         };
-        // Most calls end here: an owner that nothing speaks against.
+        // Most calls end here: no other owner can have a better rank.
+        let is_near = |owner: &u16| self.places[usize::from(*owner)].near;
+        if let Some(&first) =
+            owners.iter().find(|owner| is_near(owner)).or(owners.first()).filter(|it| is_left(it))
+            && let (Trouble::None, false, Duration::ZERO, _, Standing::Member, _) = rank(&(0, first))
+        {
+            return Some(first);
+        }
         let sound = owners.iter().copied().enumerate().filter(|(_, owner)| is_left(owner));
         let best = sound.filter(|(_, owner)| trouble(*owner) == Trouble::None).min_by_key(rank);
         if let Some((_, owner)) = best {

@@ -40,13 +40,14 @@ impl Session {
         *self.0.lock() = seen;
     }
 
-    /// Holds a read to what it has seen of its key.
-    pub(crate) fn hold_read(&self, op: &mut Op) {
-        if let Op::Get(get) = op {
-            let seen = self.0.lock();
-            let known = seen.of(&get.key).at_least.is_some();
-            get.session = known.then(|| seen.about(&get.key).encode().into());
-        }
+    /// Holds a read to what it has seen of its key. If there is anything, it returns the read as it was.
+    pub(crate) fn hold_read(&self, op: &mut Op) -> Option<Box<Op>> {
+        let Op::Get(get) = op else { return None };
+        let seen = self.0.lock();
+        seen.of(&get.key).at_least?;
+        let plain = Box::new(Op::Get(get.clone()));
+        get.session = Some(seen.about(&get.key).encode().into());
+        Some(plain)
     }
 
     /// Holds an operation of any kind to what it has seen of its key. Returns what a write must be larger than.

@@ -15,7 +15,7 @@ pub(crate) struct CallSpan {
 
 impl CallSpan {
     /// `level` is as on the wire.
-    pub(crate) fn begin(operation: &'static str, level: i32) -> Self {
+    pub(crate) fn begin(operation: &str, level: i32) -> Self {
         let span = tracing::debug_span!(
             target: "shoal_client::spans",
             "shoal",

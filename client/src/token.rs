@@ -31,6 +31,11 @@ impl Token {
         Self::from_header(format!("Basic {}", BASE64_STANDARD.encode(format!("{name}:{password}"))))
     }
 
+    /// The value of the header `authorization`.
+    pub(crate) fn header(&self) -> Vec<u8> {
+        self.0.as_bytes().to_vec()
+    }
+
     fn from_header(header: String) -> Result<Self, InvalidToken> {
         let mut header = AsciiMetadataValue::try_from(header).map_err(|_| InvalidToken)?;
         // Kept out of what compresses headers by repeating them.

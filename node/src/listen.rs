@@ -26,7 +26,7 @@ use crate::{
     cores::{Core, Cores},
     frontend::{
         Authorizer, Dispatcher,
-        grpc::GrpcFrontend,
+        grpc::{CommandService, GrpcFrontend},
         resp::{Ends, Mode, RespFrontend, SentinelFrontend, serve_in},
     },
     limits,
@@ -44,9 +44,9 @@ use shoal_proto::wire::{
     admin::v1::databases_server::DatabasesServer, admin::v1::members_server::MembersServer,
     admin::v1::recovery_server::RecoveryServer, admin::v1::tiers_server::TiersServer,
     atomic::v1::atomic_server::AtomicServer, collections::v1::collections_server::CollectionsServer,
-    diagnostics::v1::diagnostics_server::DiagnosticsServer, kv::v1::kv_server::KvServer,
-    leases::v1::leases_server::LeasesServer, region::v1::region_server::RegionServer,
-    replica::v1::replica_server::ReplicaServer,
+    commands::v1::commands_server::CommandsServer, diagnostics::v1::diagnostics_server::DiagnosticsServer,
+    kv::v1::kv_server::KvServer, leases::v1::leases_server::LeasesServer,
+    region::v1::region_server::RegionServer, replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 use shoal_socket::{Batcher, Preview};
@@ -284,6 +284,8 @@ impl Sockets {
             .http2_keepalive_timeout(Some(limits::GRPC_PONG))
             .initial_stream_window_size(4 * 1024 * 1024)
             .initial_connection_window_size(8 * 1024 * 1024);
+        #[cfg(not(madsim))]
+        let grpc = grpc.offering_frames();
         let gate = grpc.gate().clone();
         let kv = KvServer::new(grpc.clone())
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
@@ -297,6 +299,9 @@ impl Sockets {
         let collections = CollectionsServer::new(grpc.clone())
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
+        let commands = CommandsServer::new(CommandService::new(grpc.clone(), resp.clone()))
+            .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
         let config = ConfigServer::new(grpc.clone());
         let databases = DatabasesServer::new(grpc.clone());
         let tiers = TiersServer::new(grpc.clone());
@@ -304,7 +309,7 @@ impl Sockets {
         let members = MembersServer::new(grpc.clone());
         let diagnostics =
             DiagnosticsServer::new(grpc.clone()).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
-        let admin = AdminServer::new(grpc);
+        let admin = AdminServer::new(grpc.clone());
         let framed = replica.clone();
         let replica = ReplicaServer::new(replica)
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
@@ -318,6 +323,7 @@ impl Sockets {
                 .add_service(InterceptedService::new(atomic, known.clone()))
                 .add_service(InterceptedService::new(leases, known.clone()))
                 .add_service(InterceptedService::new(collections, known.clone()))
+                .add_service(InterceptedService::new(commands, known.clone()))
                 .add_service(InterceptedService::new(admin, known.clone()))
                 .add_service(InterceptedService::new(config, known.clone()))
                 .add_service(InterceptedService::new(databases, known.clone()))
@@ -328,6 +334,8 @@ impl Sockets {
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
+            let framed =
+                frames::Framed { replica: framed, grpc, pipelines: Arc::default(), cores: cores.clone() };
             let waiting = limits::GRPC_CLIENTS.div_ceil(opening.cores.len());
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let live = live.clone();
@@ -337,13 +345,8 @@ impl Sockets {
                 });
                 let (incoming, connections) = (frames::prefaced(incoming, waiting), grpc_connections.clone());
                 let (peers, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
-                let incoming = frames::divert(
-                    incoming,
-                    connections,
-                    (framed.clone(), cores.clone()),
-                    peers.clone(),
-                    cutoff.clone(),
-                );
+                let incoming =
+                    frames::divert(incoming, connections, framed.clone(), peers.clone(), cutoff.clone());
                 let serving =
                     router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
                 cutoff.drain(shutdown.clone(), async move {
@@ -402,6 +405,7 @@ impl Sockets {
                 .add_service(atomic)
                 .add_service(leases)
                 .add_service(collections)
+                .add_service(commands)
                 .add_service(admin)
                 .add_service(config)
                 .add_service(databases)

@@ -1,16 +1,14 @@
 //! Messages over gRPC. Those that are made of more parts than any message of ours are refused before memory is made for
 //! the parts: a part without contents takes two bytes of the message, and some hundred once it is decoded.
 
+use crate::parts::count;
 use crate::wire::{
     collections::v1::{EditRequest, ReadRequest},
     kv::v1::{PipelineRequest, PipelineResponse},
     replica::v1::{LinkRequest, LinkResponse},
 };
 use bytes::Buf as _;
-use prost::{
-    Message,
-    encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
-};
+use prost::Message;
 use std::{any::TypeId, marker::PhantomData, ops::Range};
 use tonic::{
     Status,
@@ -18,8 +16,8 @@ use tonic::{
 };
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// Parts of one message at most. A batch call's keys are by far the most that one has.
-pub const MAX_PARTS: usize = 16 * 1024;
+/// Parts of one message at most.
+pub const MAX_PARTS: usize = crate::parts::MAX_PARTS;
 
 /// What all services of ours encode and decode by.
 #[derive(Debug, Clone)]
@@ -99,25 +97,6 @@ fn envelope<U: 'static>() -> Range<u32> {
         id if id == TypeId::of::<ReadRequest>() || id == TypeId::of::<EditRequest>() => 16..u32::MAX,
         _ => 0..0,
     }
-}
-
-/// How many fields a message has, up to where it is malformed or has too many; those of its fields in `envelope` count,
-/// too.
-fn count(mut message: &[u8], envelope: Range<u32>) -> usize {
-    let mut parts = 0;
-    while !message.is_empty() && parts <= MAX_PARTS {
-        let Ok((tag, kind)) = decode_key(&mut message) else { break };
-        parts += 1;
-        if envelope.contains(&tag) && kind == WireType::LengthDelimited {
-            let inner = decode_varint(&mut message).ok().and_then(|len| usize::try_from(len).ok());
-            let Some((inner, rest)) = inner.and_then(|len| message.split_at_checked(len)) else { break };
-            parts += count(inner, 0..0);
-            message = rest;
-        } else if skip_field(kind, tag, &mut message, DecodeContext::default()).is_err() {
-            break;
-        }
-    }
-    parts
 }
 
 #[cfg(test)]

@@ -35,6 +35,9 @@
 pub mod codec;
 pub mod convert;
 pub mod copies;
+#[doc(hidden)]
+pub mod frames;
+mod parts;
 pub mod results;
 pub mod types;
 
@@ -108,6 +111,11 @@ pub mod wire {
     pub mod diagnostics {
         pub mod v1 {
             generated!("shoal.diagnostics.v1");
+        }
+    }
+    pub mod commands {
+        pub mod v1 {
+            generated!("shoal.commands.v1");
         }
     }
     pub mod admin {

@@ -30,6 +30,9 @@ pub struct EncodedResults {
     copies: Option<Box<CopyNotices>>,
 }
 
+/// The room that results begin with, so that a message of a few small values need not grow.
+const FIRST_BYTES: usize = 1024;
+
 const RESULTS: u32 = 1;
 const CLOCK: u32 = 2;
 const COPIES: u32 = 3;
@@ -53,7 +56,7 @@ impl EncodedResults {
         let get_len = part_len(len) + part_len(outcome_len);
         let result_len = uint64::encoded_len(ID, &id) + part_len(get_len);
         let bytes = &mut self.bytes;
-        bytes.reserve(part_len(result_len));
+        bytes.reserve(part_len(result_len).max(if self.count == 0 { FIRST_BYTES } else { 0 }));
         begin_part(RESULTS, result_len, bytes);
         uint64::encode(ID, &id, bytes);
         begin_part(GET, get_len, bytes);

@@ -147,7 +147,7 @@ impl<O: Operation> Attempts<'_, O> {
     }
 
     async fn attempt(&mut self, node: &Node, has_successor: bool) -> ControlFlow<Answered<O>, ClientError> {
-        node.on_call();
+        node.on_call(self.cluster.heard.now());
         self.span.attempt(&node.address);
         let patience = if has_successor { SEND_PATIENCE } else { self.call.patience / SHARE };
         let reached =
@@ -176,7 +176,8 @@ impl<O: Operation> Attempts<'_, O> {
     ) -> ControlFlow<Answered<O>, ClientError> {
         self.sent += 1;
         loop {
-            let number = self.numbering.next(self.cluster.operation_id(), self.cluster.heard.cluster_time());
+            let issued = self.cluster.heard.cluster_time().filter(|_| self.call.operation.is_repeatable());
+            let number = self.numbering.next(self.cluster.operation_id(), issued);
             let mut patience = self.call.left();
             if has_successor && number.is_some() && self.sent < ATTEMPTS {
                 patience = patience.min(self.call.patience / SHARE).min(SLOW);
@@ -189,7 +190,7 @@ impl<O: Operation> Attempts<'_, O> {
                     return self.repeat(error);
                 }
                 answered => {
-                    node.on_success();
+                    node.on_success(self.cluster.heard.now());
                     return ControlFlow::Break(answered.map_err(|(_, error)| error));
                 }
             }

@@ -183,7 +183,7 @@ impl Client {
         self.shared.counters.calls.count();
         let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
         let (name, level) = operation.describe();
-        let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
+        let (mut span, begun) = (CallSpan::begin(operation.command().unwrap_or(name), level), Instant::now());
         let open = OpenCall::begin(key.as_bytes(), operation.writes(), || {
             timeline::request(name, key.as_bytes(), &operation.show_arguments(), level)
         });

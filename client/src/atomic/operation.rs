@@ -14,13 +14,13 @@ use tonic::{Status, transport::Channel};
 pub(crate) struct Head {
     pub(crate) key: Bytes,
     pub(crate) deadline_ms: u32,
-    pub(super) number: Option<atomic::OperationNumber>,
+    pub(crate) number: Option<atomic::OperationNumber>,
 }
 
 /// The cluster's time, and an answer.
 pub(crate) type Sent<T> = Result<(u64, T), Status>;
 
-/// A unary call on one key that is safe to repeat under its number.
+/// A unary call on one key.
 pub(crate) trait Operation: Clone {
     type Answer;
     /// What a release lacks that does not know the call.
@@ -28,8 +28,18 @@ pub(crate) trait Operation: Clone {
 
     fn writes(&self) -> bool;
 
+    /// Whether it takes a number. Without one, an attempt gets all of the call's time, and none follows a write that is in doubt.
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
     /// Its name in traces, and the level that it asks for, as on the wire.
     fn describe(&self) -> (&'static str, i32);
+
+    /// The name of a command that is known only at run time. It replaces the other in spans.
+    fn command(&self) -> Option<&str> {
+        None
+    }
 
     /// An answer in one word, for traces.
     fn outcome(_: &Self::Answer) -> &'static str {

@@ -31,6 +31,12 @@ pub enum Error<E = NoLoader> {
         /// What the codec has said.
         cause: Arc<dyn StdError + Send + Sync>,
     },
+    /// A command has answered with this error, which begins with a code such as `WRONGTYPE`. A script may have written before.
+    #[error("{0}")]
+    Command(String),
+    /// A command has run, but its reply does not convert to this type.
+    #[error("the command has run, but its reply does not convert to {0}")]
+    ReplyType(&'static str),
     /// Somebody else has held this lock until the timeout.
     #[error("the lock {0:?} is held by another caller")]
     Locked(Key),
@@ -51,14 +57,19 @@ impl<E> Error<E> {
         match self {
             Self::Client(error) => error.is_retryable(),
             Self::Locked(_) => true,
-            Self::Url(_) | Self::Encode { .. } | Self::Decode { .. } | Self::Loader(_) => false,
+            Self::Url(_)
+            | Self::Encode { .. }
+            | Self::Decode { .. }
+            | Self::Command(_)
+            | Self::ReplyType(_)
+            | Self::Loader(_) => false,
         }
     }
 
     /// Whether the failed write may have taken effect, or may still do so.
     #[must_use]
     pub fn may_have_applied(&self) -> bool {
-        matches!(self, Self::Client(error) if error.maybe())
+        matches!(self, Self::Client(error) if error.maybe()) || matches!(self, Self::ReplyType(_))
     }
 
     /// The loader's own error, if that is why the call has failed.
@@ -73,6 +84,8 @@ impl<E> Error<E> {
             Self::Url(why) => Error::Url(why.clone()),
             Self::Encode { key, cause } => Error::Encode { key: key.clone(), cause: cause.clone() },
             Self::Decode { key, cause } => Error::Decode { key: key.clone(), cause: cause.clone() },
+            Self::Command(text) => Error::Command(text.clone()),
+            Self::ReplyType(name) => Error::ReplyType(name),
             Self::Locked(key) => Error::Locked(key.clone()),
             Self::Loader(error) => Error::Loader(map(error)),
         }

@@ -2,6 +2,7 @@
 
 mod call;
 pub mod codec;
+mod command;
 mod error;
 mod key;
 mod load;
@@ -38,8 +39,8 @@ pub struct Cache<C = Raw> {
 pub type Typed<T> = Cache<codec::Json<T>>;
 
 impl Cache {
-    /// Connects to `shoal://[[USER:]PASSWORD@]HOST[:PORT][,HOST...][?NAME=VALUE&...]`, or to `shoals://...` with TLS. The port is that
-    /// of gRPC, 7381 by default. One host is enough, because the client learns of the others.
+    /// Connects to `shoal://[[USER:]PASSWORD@]HOST[:PORT][,HOST...][/DATABASE][?NAME=VALUE&...]`, or to `shoals://...` with TLS.
+    /// The port is that of gRPC, 7381 by default. One host is enough, because the client learns of the others.
     ///
     /// | Parameter | Meaning |
     /// |---|---|
@@ -60,7 +61,8 @@ impl Cache {
         }
         let client = url.level.map(|level| client.with_consistency(level)).unwrap_or(client);
         let defaults = Options { ttl: url.ttl, ..Options::default() };
-        Ok(Self { prefix: url.prefix.into(), defaults, ..client.into() })
+        let prefix = [url.keyspace.prefix(), url.prefix.as_bytes()].concat().into();
+        Ok(Self { prefix, defaults, ..client.into() })
     }
 }
 
@@ -111,7 +113,7 @@ impl<C> Cache<C> {
     }
 
     /// The client below this handle, for collections, compare-and-set, rate limits and administration. It has the handle's level and
-    /// session, and [`Cache::key`] gives it the prefix.
+    /// session, and [`Cache::key`] gives it the database and the prefix.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
@@ -123,7 +125,7 @@ impl<C> Cache<C> {
         self.client.stats()
     }
 
-    /// The key as the cluster has it, with the prefix.
+    /// The key as the cluster has it, with the database and the prefix.
     ///
     /// # Errors
     /// [`ClientError::Invalid`] if it is longer than 64 KiB.

@@ -2,6 +2,7 @@
 
 use crate::{ClientConfig, Consistency, Routing, TlsConfig, Token};
 use percent_encoding::percent_decode_str;
+use shoal_proto::types::Keyspace;
 use std::{collections::BTreeMap, fmt::Display, net::Ipv6Addr, num::NonZero, time::Duration};
 
 const GRPC_PORT: u16 = 7381;
@@ -11,6 +12,7 @@ const GRPC_PORT: u16 = 7381;
 pub(super) struct Url {
     pub(super) addresses: Vec<String>,
     pub(super) config: ClientConfig,
+    pub(super) keyspace: Keyspace,
     pub(super) level: Option<Consistency>,
     pub(super) ttl: Option<Duration>,
     pub(super) prefix: String,
@@ -26,9 +28,14 @@ impl Url {
         let token = login.map(token).transpose()?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
-        if !matches!(database, "" | "0") {
-            return Err("this client reaches only database 0: use ?prefix=, or a Redis client".into());
-        }
+        let keyspace = match database {
+            "" => Keyspace::FIRST,
+            number => number
+                .parse::<u8>()
+                .ok()
+                .and_then(Keyspace::new)
+                .ok_or("a database is a number from 0 to 15")?,
+        };
         let (mut query, default) = (Query::parse(query)?, ClientConfig::default());
         let url = Self {
             addresses: hosts.split(',').map(address).collect::<Result<_, _>>()?,
@@ -41,6 +48,7 @@ impl Url {
                 routing: query.take("routing", routing)?.unwrap_or(default.routing),
                 ..default
             },
+            keyspace,
             level: query.take("level", str::parse)?,
             ttl: query.take("ttl", duration)?,
             prefix: query.take("prefix", str::parse)?.unwrap_or_default(),
@@ -177,7 +185,7 @@ mod tests {
             ("shoal://app:x?hunter2=@a", "%3F"),
             ("shoal://hunter2@a?zone=x@b", "%40"),
             ("shoal://hunter2%FF@a", "not UTF-8"),
-            ("shoal://a/1", "only database 0"),
+            ("shoal://a/16", "from 0 to 15"),
             ("shoal://a?password=hunter2", "unknown parameter 'password'"),
             ("shoal://a?quorum", "NAME=VALUE"),
             ("shoal://a?level=most", "level: unknown consistency level"),

@@ -74,3 +74,12 @@ async fn a_value_that_does_not_decode_is_an_error_for_a_read_and_a_miss_for_a_lo
     assert_eq!(points.get_or_load(1, async || Ok::<_, ()>((4, 5))).await.unwrap(), (4, 5));
     assert_eq!(points.get(1).await.unwrap(), Some((4, 5)));
 }
+
+#[tokio::test]
+async fn calls_use_grpc_where_frames_do_not_get_through() {
+    let cluster = FakeCluster::start_alone().await;
+    cluster.nodes[0].change(|seen| seen.is_behind_proxy = true);
+    let cache = Cache::from(cluster.connect().await);
+    cache.set("k", "v").await.unwrap();
+    assert_eq!(cache.get("k").await.unwrap().unwrap(), "v");
+}

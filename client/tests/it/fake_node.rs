@@ -82,6 +82,8 @@ pub(crate) struct FakeState {
     pub(crate) lock: Option<u64>,
     pub(crate) streams: usize,
     pub(crate) topology_streams: usize,
+    /// It offers frames, but only HTTP/2 gets through.
+    pub(crate) is_behind_proxy: bool,
 }
 
 impl FakeNode {
@@ -327,7 +329,11 @@ impl Kv for FakeNode {
             let now = told.borrow_and_update().clone();
             now.map(|now| (Ok(now), told))
         });
-        Ok(Response::new(changes.take_until(self.down.clone().cancelled_owned()).boxed()))
+        let mut response = Response::new(changes.take_until(self.down.clone().cancelled_owned()).boxed());
+        if self.seen.lock().unwrap().is_behind_proxy {
+            response.metadata_mut().insert(shoal_proto::frames::HEADER, 1_u16.into());
+        }
+        Ok(response)
     }
 
     async fn pipeline(

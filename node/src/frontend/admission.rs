@@ -10,7 +10,7 @@ use crate::{
     quota::{self, Exceeded},
 };
 use shoal_commands::{acl::checked_commands, demand, table};
-use shoal_proto::types::Key;
+use shoal_proto::types::{Key, Keyspace};
 use smallvec::SmallVec;
 
 /// Why a request was not run.
@@ -110,7 +110,8 @@ impl Command {
 
     /// Checks it as the command of Redis that does the same.
     fn check(&self, permissions: &Permissions) -> Result<(), Violation> {
-        let check_row = |row| permissions.check(row, &[], &mut self.keys());
+        self.keys().try_for_each(|key| check_select(permissions, Keyspace::of(key)))?;
+        let check_row = |row| permissions.check(row, &[], &mut self.keys().map(Keyspace::name_of));
         let check = |name| check_row(table::row(name));
         match self {
             Self::Get(_) => check("GET"),
@@ -147,6 +148,14 @@ impl Command {
             _ => !self.is_read(),
         }
     }
+}
+
+/// Outside RESP, a request names its keyspace itself. That needs the permission by which a Redis client gets there.
+pub(super) fn check_select(permissions: &Permissions, keyspace: Keyspace) -> Result<(), Violation> {
+    if keyspace == Keyspace::FIRST {
+        return Ok(());
+    }
+    permissions.check_request(table::row("SELECT"), &["SELECT".into(), keyspace.index().to_string().into()])
 }
 
 impl Reply {

@@ -8,6 +8,7 @@ use shoal_proto::wire::{
     admin::v1::members_server::SERVICE_NAME as MEMBERS, admin::v1::recovery_server::SERVICE_NAME as RECOVERY,
     admin::v1::tiers_server::SERVICE_NAME as TIERS, atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
     collections::v1::collections_server::SERVICE_NAME as COLLECTIONS,
+    commands::v1::commands_server::SERVICE_NAME as COMMANDS,
     diagnostics::v1::diagnostics_server::SERVICE_NAME as DIAGNOSTICS, kv::v1::kv_server::SERVICE_NAME as KV,
     leases::v1::leases_server::SERVICE_NAME as LEASES,
 };
@@ -45,6 +46,7 @@ pub fn mount(
             .with_service_name(ATOMIC)
             .with_service_name(LEASES)
             .with_service_name(COLLECTIONS)
+            .with_service_name(COMMANDS)
             .with_service_name(ADMIN)
             .with_service_name(CONFIG)
             .with_service_name(DATABASES)
@@ -73,6 +75,7 @@ async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: C
         ATOMIC,
         LEASES,
         COLLECTIONS,
+        COMMANDS,
         ADMIN,
         CONFIG,
         DATABASES,

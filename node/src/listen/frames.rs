@@ -1,4 +1,4 @@
-//! Peers open streams of frames on the gRPC port. The preface of a connection tells them from gRPC.
+//! Peers and clients open streams of frames on the gRPC port. The preface of a connection tells them from gRPC.
 //!
 //! A connection gets a place only after its preface, and a peer always gets one. So neither silent connections nor clients can keep
 //! a member out.
@@ -6,7 +6,7 @@
 use super::cutoff::{Cutoff, Severable};
 use crate::{
     cores::Cores,
-    frontend::places::Placed,
+    frontend::{grpc::GrpcFrontend, places::Placed},
     limits,
     lobby::{Lobby, Ticket},
     metrics::Connections,
@@ -15,12 +15,14 @@ use crate::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future::ready};
 use shoal_peer::{PREFACE, Socket};
+use shoal_proto::frames::PREFACE as CLIENT_PREFACE;
 use std::{io, sync::Arc};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     time::timeout,
 };
 use tokio_util::task::TaskTracker;
+use tonic::transport::server::{Connected, TcpConnectInfo};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -45,10 +47,13 @@ async fn await_preface<S: AsyncRead + Unpin>(mut socket: S, dismissed: Ticket) -
     Some((socket, preface))
 }
 
-/// Reads until it has one of the two prefaces, or something else, which is refused later.
+/// Reads until it has one of the prefaces, or something else, which is refused later.
 async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let mut read = Vec::with_capacity(PREFACE.len());
-    while [PREFACE, HTTP2_PREFACE].iter().any(|it| it.len() > read.len() && it.starts_with(&read)) {
+    while [PREFACE, CLIENT_PREFACE, HTTP2_PREFACE]
+        .iter()
+        .any(|it| it.len() > read.len() && it.starts_with(&read))
+    {
         if socket.read_buf(&mut read).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -56,22 +61,40 @@ async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes
     Ok(read.into())
 }
 
-/// Gives `service` the connections that speak frames, each in a task of `peers`. Returns the others that find a place.
-pub(super) fn divert<S: Socket>(
+/// Who serves the connections that speak frames.
+#[derive(Clone)]
+pub(super) struct Framed {
+    pub(super) replica: ReplicaService,
+    pub(super) grpc: GrpcFrontend,
+    /// Those of clients. Each accompanies a gRPC connection, so it takes no place of another client.
+    pub(super) pipelines: Arc<Connections>,
+    pub(super) cores: Cores,
+}
+
+/// Serves the connections that speak frames, each in one of `tasks`. Returns the others that find a place.
+pub(super) fn divert<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
     incoming: impl Stream<Item = (S, Bytes)>,
     connections: Arc<Connections>,
-    (service, cores): (ReplicaService, Cores),
-    peers: TaskTracker,
+    Framed { replica, grpc, pipelines, cores }: Framed,
+    tasks: TaskTracker,
     cutoff: Cutoff,
 ) -> impl Stream<Item = io::Result<Severable<Placed<S>>>> {
     incoming.filter_map(move |(socket, preface)| {
+        if preface.starts_with(CLIENT_PREFACE) {
+            if let Some(place) = pipelines.admit(limits::GRPC_CLIENTS) {
+                let peer = socket.connect_info().remote_addr().map(|it| it.to_string()).unwrap_or_default();
+                let placed = Placed::new(socket, place).replaying(preface).writing_at_once();
+                tasks.spawn(cutoff.task(cores.watch("grpc", grpc.clone().serve_frames(placed, peer))));
+            }
+            return ready(None);
+        }
         let is_peer = preface.first() == PREFACE.first();
         // The service bounds the peers that have yet to prove themselves.
         let place = connections.admit(if is_peer { usize::MAX } else { limits::GRPC_CLIENTS });
         ready(match place.map(|place| Placed::new(socket, place).replaying(preface)) {
             Some(placed) if is_peer => {
-                let serving = service.clone().serve_frames(placed.writing_at_once());
-                peers.spawn(cutoff.task(cores.watch("peer", serving)));
+                let serving = replica.clone().serve_frames(placed.writing_at_once());
+                tasks.spawn(cutoff.task(cores.watch("peer", serving)));
                 None
             }
             placed => placed.map(|placed| Ok(cutoff.socket(placed))),

@@ -245,7 +245,7 @@ const KEPT: &Edges = &[
     ("std::time::Instant", &["shoal_membership::env::clock"]),
     ("std::time::SystemTime", &["shoal_membership::env::clock", "shoal_sim::journal"]),
     ("subtle", &["shoal_commands::acl", "shoal_node::auth::credentials"]),
-    ("tokio_rustls", &["shoal_node::tls"]),
+    ("tokio_rustls", &["shoal_client::tls", "shoal_node::tls"]),
     ("tokio_real", &["shoal_membership::gossip::runtime"]),
     (
         "tonic",

@@ -10,6 +10,7 @@ const SIMULATED: &[&str] = &[
     "membership/src/gossip/tests/",
     "membership/src/hooks/",
     "node/src/cores.rs",
+    "node/src/frontend/grpc/mod.rs",
     "node/src/frontend/mod.rs",
     "node/src/fuzzing.rs",
     "node/src/limits.rs",

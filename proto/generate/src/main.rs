@@ -7,7 +7,7 @@ use anyhow::Result;
 use prost::Message as _;
 use std::{collections::BTreeMap, fs, path::Path};
 
-const PROTOS: [&str; 10] = [
+const PROTOS: [&str; 11] = [
     "ring.proto",
     "replica.proto",
     "region.proto",
@@ -16,6 +16,7 @@ const PROTOS: [&str; 10] = [
     "atomic.proto",
     "leases.proto",
     "collections.proto",
+    "commands.proto",
     "admin.proto",
     "diagnostics.proto",
 ];

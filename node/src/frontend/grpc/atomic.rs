@@ -52,8 +52,8 @@ impl Atomic for GrpcFrontend {
 /// What all operations have in common.
 pub(super) struct Call<'a> {
     service: &'a GrpcFrontend,
-    number: Option<OperationNumber>,
-    options: RequestOptions,
+    pub(super) number: Option<OperationNumber>,
+    pub(super) options: RequestOptions,
     /// The key expires this long after the operation; 0 leaves that to the operation.
     pub(super) key_ttl_ms: u64,
 }

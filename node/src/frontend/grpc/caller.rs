@@ -100,7 +100,8 @@ impl Worker for Caller {
     }
 
     fn ask(&self, operations: Vec<Waiting>) -> Self::Results {
-        let (mut asked, mut commands) = (Vec::with_capacity(operations.len()), Vec::new());
+        let (mut asked, mut commands) =
+            (Vec::with_capacity(operations.len()), Vec::with_capacity(operations.len()));
         for (place, Waiting { id, visit, command, options }) in operations.into_iter().enumerate() {
             asked.push((id, visit, command.key().cloned()));
             commands.push((place, command, options));

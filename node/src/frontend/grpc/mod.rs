@@ -7,12 +7,15 @@ mod atomic;
 mod batch;
 mod caller;
 mod collections;
+mod commands;
 mod config;
 mod copies;
 mod databases;
 mod deadline;
 mod diagnostics;
 mod explain;
+#[cfg(not(madsim))]
+mod frames;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod keyspace;
@@ -25,6 +28,7 @@ mod tiers;
 mod translate;
 
 pub use access::interceptor;
+pub(crate) use commands::CommandService;
 
 use super::{Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, error_map, execute_all};
 use crate::admin::ClusterInfo;
@@ -59,6 +63,7 @@ pub struct GrpcFrontend {
     /// The caller of one call, if ACL rules or quotas may refuse its commands.
     checked: Option<Identity>,
     tracker: Option<Arc<Tracker>>,
+    offers_frames: bool,
 }
 
 impl GrpcFrontend {
@@ -71,7 +76,7 @@ impl GrpcFrontend {
         info: Arc<dyn ClusterInfo>,
         closing: CancellationToken,
     ) -> Self {
-        Self { dispatcher, gate, info, closing, checked: None, tracker: None }
+        Self { dispatcher, gate, info, closing, checked: None, tracker: None, offers_frames: false }
     }
 
     /// Lets clients keep copies. `tracker` must hear of the store's changes.
@@ -109,6 +114,16 @@ impl GrpcFrontend {
     fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Status> {
         let Some(identity) = &self.checked else { return Ok(()) };
         self.gate.admit(identity, commands).map_err(error_map::denial_status)
+    }
+
+    /// Who does the operations of a pipeline.
+    fn worker(&self, dispatcher: Dispatcher, caller: Identity, keeps_copies: bool) -> Granting {
+        let caller = Caller::new(dispatcher, self.gate.clone(), caller);
+        Granting::new(
+            caller,
+            self.dispatcher.coordinator.clone(),
+            self.tracker.clone().filter(|_| keeps_copies),
+        )
     }
 
     /// Answers a unary call whose client waits for `patience`, unless it does not say.
@@ -299,12 +314,12 @@ impl Kv for GrpcFrontend {
         request: Request<Streaming<kv::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
         let caller = access::caller(&self.gate, &request, Scope::Read)?;
-        // One message on its way is enough: what is done meanwhile travels together in the next.
         let (replies, stream) = mpsc::channel(1);
-        let worker = Caller::new(self.dispatcher_for(&request, &caller), self.gate.clone(), caller);
-        let tracker =
-            self.tracker.clone().filter(|_| request.metadata().contains_key(shoal_proto::copies::HEADER));
-        let worker = Granting::new(worker, self.dispatcher.coordinator.clone(), tracker);
+        let worker = self.worker(
+            self.dispatcher_for(&request, &caller),
+            caller,
+            request.metadata().contains_key(shoal_proto::copies::HEADER),
+        );
         let running = pipeline::run(request.into_inner(), replies, self.closing.clone(), worker);
         tokio::spawn(self.dispatcher.cores().watch("grpc", running));
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -323,7 +338,11 @@ impl Kv for GrpcFrontend {
             Ok(()) => Ok(translate::topology(topology, &me, dispatcher.told_time())),
             Err(refusal) => Err(error_map::refusal_status(&refusal)),
         });
-        Ok(Response::new(answers.boxed()))
+        let mut response = Response::new(answers.boxed());
+        if self.offers_frames {
+            response.metadata_mut().insert(shoal_proto::frames::HEADER, 1_u16.into());
+        }
+        Ok(response)
     }
 }
 

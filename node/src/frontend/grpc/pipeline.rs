@@ -3,6 +3,7 @@
 //! Operations run concurrently and are answered as they finish, so operations on the same key keep no order: a client
 //! that needs one waits for an answer before it sends the next operation.
 
+use crate::frontend::rare::rare;
 use crate::limits::{
     PIPELINE_BATCH_BYTES, PIPELINE_BATCH_OPS, PIPELINE_IN_FLIGHT, PIPELINE_LEAST_LEFT, PIPELINE_UNSENT_BYTES,
 };
@@ -15,7 +16,7 @@ use shoal_proto::wire::kv::v1::{
     CopyNotices, Operation, OperationResult, PipelineRequest, PipelineResponse, operation::Op,
 };
 use shoal_proto::{results::EncodedResults, types::UnixMillis};
-use std::collections::VecDeque;
+use std::{collections::VecDeque, pin::pin};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -64,11 +65,36 @@ pub(super) trait Worker {
     }
 }
 
+/// Where the messages for the client go. One is on its way at a time: what is done meanwhile travels together in the next.
+pub(super) trait Outlet {
+    /// Waits until it takes another message; false if the client is gone. Nothing is lost when the wait is dropped.
+    fn room(&mut self) -> impl Future<Output = bool> + Send;
+
+    /// Takes a message, after there was room.
+    fn put(&mut self, message: Result<PipelineResponse, Status>);
+
+    /// Whether it holds a message that leaves only during a wait for room.
+    fn is_sending(&self) -> bool {
+        false
+    }
+}
+
+impl Outlet for mpsc::Sender<Result<PipelineResponse, Status>> {
+    async fn room(&mut self) -> bool {
+        self.reserve().await.is_ok()
+    }
+
+    fn put(&mut self, message: Result<PipelineResponse, Status>) {
+        // Fails only when the client is gone, which the next wait tells.
+        drop(self.try_send(message));
+    }
+}
+
 /// Has `worker` do the operations of `requests` and sends everything that is done in one message, until the client ends the
 /// stream or hangs up, or `closing` is cancelled. What has begun is finished either way.
 pub(super) async fn run<W: Worker>(
     mut requests: impl Stream<Item = Result<PipelineRequest, Status>> + Unpin,
-    replies: mpsc::Sender<Result<PipelineResponse, Status>>,
+    mut replies: impl Outlet,
     closing: CancellationToken,
     mut worker: W,
 ) {
@@ -78,44 +104,53 @@ pub(super) async fn run<W: Worker>(
     let mut reading = true;
     let mut broken = None;
     let mut notices_due = false;
+    let closed = pin!(closing.cancelled());
+    let mut closed = rare(closed);
     loop {
-        let waited_ms = waited_ms(sent, worker.clock());
-        let mut begun = Vec::new();
-        while running.count + begun.len() + unsent.len() < PIPELINE_IN_FLIGHT
-            && unsent.bytes < PIPELINE_UNSENT_BYTES
-            && let Some(mut operation) = waiting.next()
+        if waiting.len() > 0 {
+            let waited_ms = waited_ms(sent, worker.clock());
+            let mut begun = Vec::new();
+            while running.count + begun.len() + unsent.len() < PIPELINE_IN_FLIGHT
+                && unsent.bytes < PIPELINE_UNSENT_BYTES
+                && let Some(mut operation) = waiting.next()
+            {
+                if !is_in_time(&mut operation, waited_ms) {
+                    continue;
+                }
+                if unsent.fits_message() && worker.show(&operation, &mut unsent.encoded) {
+                    continue;
+                }
+                match worker.begin(operation) {
+                    Begun::Done(result) => unsent.push(result),
+                    Begun::Waiting(operation) => begun.push(operation),
+                }
+            }
+            worker.rest();
+            if !begun.is_empty() {
+                running.count += begun.len();
+                running.results.push(worker.ask(begun));
+            }
+        }
+        while running.count > 0
+            && let Some(Some(result)) = running.next().now_or_never()
         {
-            if !is_in_time(&mut operation, waited_ms) {
-                continue;
-            }
-            if unsent.fits_message() && worker.show(&operation, &mut unsent.encoded) {
-                continue;
-            }
-            match worker.begin(operation) {
-                Begun::Done(result) => unsent.push(result),
-                Begun::Waiting(operation) => begun.push(operation),
-            }
-        }
-        worker.rest();
-        if !begun.is_empty() {
-            running.count += begun.len();
-            running.results.push(worker.ask(begun));
-        }
-        while let Some(Some(result)) = running.next().now_or_never() {
             unsent.push(result);
         }
         let has_room = waiting.len() == 0 && running.count + unsent.len() < PIPELINE_IN_FLIGHT;
+        let has_message = unsent.len() > 0 || notices_due;
         tokio::select! {
             biased;
-            permit = replies.reserve(), if unsent.len() > 0 || notices_due => match permit {
-                Ok(permit) => {
-                    permit.send(Ok(unsent.take_message(worker.clock()).with_copies(worker.take_notices())));
+            is_open = replies.room(), if has_message || replies.is_sending() => {
+                if !is_open {
+                    break;
+                }
+                if has_message {
+                    replies.put(Ok(unsent.take_message(worker.clock()).with_copies(worker.take_notices())));
                     notices_due = false;
                 }
-                Err(_) => break,
-            },
+            }
             Some(result) = running.next() => unsent.push(result),
-            () = closing.cancelled(), if reading => reading = false,
+            () = &mut closed, if reading => reading = false,
             message = requests.next(), if reading && has_room => match message {
                 Some(Ok(message)) => {
                     worker.expect(&message.operations);
@@ -129,9 +164,10 @@ pub(super) async fn run<W: Worker>(
         }
     }
     while running.next().await.is_some() {}
-    if let Some(status) = broken {
-        // Fails only when the client is gone, and then nobody asks.
-        let _ = replies.send(Err(status)).await;
+    if let Some(status) = broken
+        && replies.room().await
+    {
+        replies.put(Err(status));
     }
 }
 
@@ -201,7 +237,7 @@ impl Unsent {
     /// What is encoded, and as many of the oldest results as the message takes.
     fn take_message(&mut self, clock: UnixMillis) -> PipelineResponse {
         let encoded = std::mem::take(&mut self.encoded);
-        let (mut results, mut bytes) = (Vec::new(), 0);
+        let (mut results, mut bytes) = (Vec::with_capacity(self.results.len().min(PIPELINE_BATCH_OPS)), 0);
         while results.len() + encoded.len() < PIPELINE_BATCH_OPS
             && bytes + encoded.bytes() < PIPELINE_BATCH_BYTES
             && let Some(result) = self.results.pop_front()

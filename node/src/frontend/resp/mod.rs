@@ -12,6 +12,7 @@
 //! - `command` knows every command: it turns a request into a `plan` for the coordinator, or answers itself.
 //! - `pipeline` runs plans side by side and gives their answers back in order.
 //! - `coordination` is what commands ask of the coordinator beyond running plans.
+//! - `detached` runs a command that has come over gRPC.
 //! - `released` serves a [`Backend`] that another program has implemented.
 //! - `transaction` keeps the commands between `MULTI` and `EXEC`.
 //! - `blocking` runs commands that wait for elements.
@@ -28,6 +29,7 @@ mod command;
 mod connection;
 mod coordination;
 mod departure;
+pub(super) mod detached;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod pause;

@@ -11,6 +11,7 @@
 //! Any other command runs by itself. The replies to a pipeline leave together, unless one takes over 5 ms or the client sends
 //! more meanwhile. Those of one batch always wait for each other.
 
+mod alone;
 mod atomic_batch;
 pub(super) mod budget;
 pub(super) mod hold;

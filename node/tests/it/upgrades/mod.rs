@@ -3,6 +3,7 @@
 //!
 //! `.ci/run` knows the tests that need this folder by `upgrades::` in their paths.
 
+mod client;
 mod members;
 mod rolling;
 mod stored;

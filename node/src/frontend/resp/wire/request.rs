@@ -37,6 +37,16 @@ impl Request {
         Self { bytes, spans, skipped: 0, command: Some(row) }
     }
 
+    /// The request with these arguments.
+    pub(in crate::frontend::resp) fn of_arguments(arguments: &[Bytes]) -> Self {
+        let spans = arguments.iter().scan(0, |end, argument| {
+            let start = *end;
+            *end += argument.len() as u32;
+            Some(Span { start, end: *end })
+        });
+        Self::new(arguments.concat().into(), spans.collect())
+    }
+
     #[inline]
     fn look_up(&mut self) {
         let select = |row: &'static Command| {

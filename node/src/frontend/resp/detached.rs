@@ -1,0 +1,165 @@
+//! Runs a command that has come without a connection. It gets a session of its own, so it is checked and planned as any other.
+
+use super::{
+    RespFrontend,
+    blocking::{Blocking, waiters::Unblocked},
+    command::{self, Caller, CommandError, Context, Prepared},
+    plan::{Commands, answer::Answer},
+    session::Session,
+    transaction::Transaction,
+    wire::{
+        output::Output,
+        request::Request,
+        writer::{Protocol, Writer},
+    },
+};
+use crate::{
+    auth::Identity,
+    coordinator::{CoordinatorError, RequestOptions},
+    frontend::{Command, Denial, Dispatcher, Refusal},
+};
+use bytes::Bytes;
+use shoal_commands::table::{
+    self, Handler, Route,
+    flags::{BLOCKING, CROSSES_SLOTS, FOR_SUBSCRIBERS, SCRIPTING, TRANSACTION},
+};
+use shoal_proto::types::{Database, Keyspace, OperationNumber};
+use std::{future::poll_fn, pin::pin, task::Poll};
+use tokio_util::sync::CancellationToken;
+
+/// The numbers of connections stay below this.
+const FIRST_ID: u64 = 1 << 62;
+const NEEDS_CONNECTION: &str = "needs a Redis client: gRPC runs commands on keys, scripts and PUBLISH";
+
+/// A command, with all that a connection would know.
+pub(in crate::frontend) struct Detached {
+    /// Tells it from all others on this node.
+    pub(in crate::frontend) serial: u64,
+    pub(in crate::frontend) peer: String,
+    pub(in crate::frontend) identity: Identity,
+    pub(in crate::frontend) keyspace: Keyspace,
+    pub(in crate::frontend) arguments: Vec<Bytes>,
+    pub(in crate::frontend) options: RequestOptions,
+    pub(in crate::frontend) number: Option<OperationNumber>,
+    /// Cancelled when the caller has left.
+    pub(in crate::frontend) left: CancellationToken,
+    /// Cancelled when the node stops.
+    pub(in crate::frontend) closing: CancellationToken,
+}
+
+/// Why a command has no reply of its own.
+pub(in crate::frontend) enum Failure {
+    /// It was not tried. The text is that of RESP.
+    Refused(String),
+    Denied(Denial),
+    Failed(CoordinatorError),
+}
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Denied(denial) => Self::Denied(denial),
+            CommandError::Forbidden { user, .. } => Self::Denied(Refusal::Forbidden { name: user }.into()),
+            error => Self::Refused(error.text()),
+        }
+    }
+}
+
+/// Whether the command runs without a connection.
+pub(in crate::frontend) fn takes(row: &table::Command) -> bool {
+    (!row.keys.is_none() || row.has(SCRIPTING) || row.route == Route::Node(Handler::Publish))
+        && !row.has(TRANSACTION | FOR_SUBSCRIBERS)
+}
+
+/// Whether it never waits, and only reads or is always one atomic operation.
+pub(in crate::frontend) fn is_repeatable(row: &table::Command) -> bool {
+    let is_atomic =
+        matches!(row.route, Route::Atomic | Route::Node(Handler::Eval | Handler::EvalSha | Handler::FCall));
+    !row.has(BLOCKING) && (!row.may_write() || (is_atomic && !row.has(CROSSES_SLOTS)))
+}
+
+impl Detached {
+    /// Returns the reply in RESP3. `dispatcher` counts the request.
+    pub(in crate::frontend) async fn run(
+        self,
+        frontend: &RespFrontend,
+        dispatcher: &Dispatcher,
+    ) -> Result<Bytes, Failure> {
+        let request = Request::of_arguments(&self.arguments);
+        match request.command().filter(|row| row.is_offered()) {
+            Some(row) if !takes(row) => {
+                return Err(CommandError::Refused { name: row.name, reason: NEEDS_CONNECTION }.into());
+            }
+            Some(row) if row.route == Route::Node(Handler::EvalSha) => {
+                frontend.fetch_scripts(vec![request.shared(1)]).await
+            }
+            _ => {}
+        }
+        let (session, mut output) = (&mut self.session(frontend), Output::default());
+        let mut prepared = command::prepare(frontend, session, request, frontend.backend.now());
+        command::charge(frontend, session, &mut prepared);
+        let answer = match prepared {
+            Prepared::Plan(mut plan) => {
+                (plan.terms.protocol, plan.terms.options.timeout) = (session.protocol, self.options.timeout);
+                if let Commands::One(Command::Perform(_, number)) = &mut plan.commands {
+                    *number = self.number;
+                }
+                plan.run_alone(dispatcher).await
+            }
+            Prepared::Blocking(blocking) => self.block(frontend, session.id, *blocking).await,
+            Prepared::Async(handler, request) => {
+                handler(frontend, request, Caller { keyspace: self.keyspace, is_in_transaction: false })
+                    .await?
+            }
+            Prepared::Local(handler, request) => {
+                let (writer, transaction) =
+                    (Writer::new(&mut output, Protocol::Resp3), &mut Transaction::default());
+                handler(&mut Context { frontend, session, transaction, writer }, &request)?;
+                Answer::Nothing
+            }
+            Prepared::Refused(error) => return Err(error.into()),
+            Prepared::ChangeUsers(_) | Prepared::Lacking(_) | Prepared::Fetched(_) => {
+                return Err(CommandError::Refused { name: session.command, reason: NEEDS_CONNECTION }.into());
+            }
+        };
+        if let Answer::Error(error) = answer {
+            return Err(Failure::Failed(error));
+        }
+        answer.write(&mut Writer::new(&mut output, Protocol::Resp3));
+        Ok(output.into_bytes())
+    }
+
+    fn session(&self, RespFrontend { backend, .. }: &RespFrontend) -> Session {
+        let (id, identity) = (FIRST_ID + self.serial, Some(self.identity.clone()));
+        let mut session = Session::new(id, self.peer.as_str().into(), "".into(), backend.now(), identity);
+        (session.protocol, session.consistency) = (Protocol::Resp3, self.options.consistency);
+        let databases = backend.databases();
+        let database = Database::all().find(|it| databases.keyspace(*it) == self.keyspace);
+        session.select(database.unwrap_or_default(), databases, &**backend);
+        session
+    }
+
+    /// The wait ends before the caller's, so that no element is taken for nobody.
+    async fn block(&self, frontend: &RespFrontend, id: u64, mut blocking: Blocking) -> Answer {
+        blocking.timeout = blocking.timeout.into_iter().chain(self.options.timeout).min();
+        let mut answer = pin!(blocking.begin(frontend, id));
+        let why = tokio::select! {
+            biased;
+            () = self.left.cancelled() => Unblocked::Left,
+            () = self.closing.cancelled() => Unblocked::Timeout,
+            () = self.permissions_change(frontend) => Unblocked::Timeout,
+            answer = &mut answer => return answer,
+        };
+        frontend.waiters.unblock(id, why);
+        answer.await
+    }
+
+    /// Never wakes its task. It is enough to look before each attempt.
+    fn permissions_change(&self, frontend: &RespFrontend) -> impl Future<Output = ()> {
+        poll_fn(
+            move |_| {
+                if frontend.gate.auth.is_current(&self.identity) { Poll::Pending } else { Poll::Ready(()) }
+            },
+        )
+    }
+}
