@@ -6,9 +6,9 @@
 
 use super::copy::{Copied, copy};
 use super::directory::{self, MAP_KEY, View};
-use super::{CellMap, Cells, Layout, QUORUM};
+use super::{CellMap, Cells, Layout, QUORUM, collection};
 use crate::config::{CELL_COPIES, CELL_SCAN_KEYS};
-use crate::{Client, ClientConfig, ClientError, Key, site::Site};
+use crate::{Client, ClientConfig, ClientError, Key, site::Deadline, site::Site};
 use futures::{StreamExt as _, stream};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -26,9 +26,9 @@ pub enum DeadCells {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Moved {
-    /// Strings and counters that it copied.
+    /// Keys that it copied.
     pub copied: u64,
-    /// Collections, which do not move: their users find them missing.
+    /// Always 0: a change moves every type, or fails.
     pub left_behind: u64,
 }
 
@@ -48,10 +48,11 @@ impl Cells {
         Ok(Self::start(view, config).await)
     }
 
-    /// Moves users to the layout that `edit` makes. It takes two leases and a scan of every cell.
+    /// Moves users to the layout that `edit` makes. It takes two leases and two scans of every cell.
     ///
     /// # Errors
-    /// If the layout is invalid, another change is under way, or a cell fails. Clients keep working in any phase:
+    /// If the layout is invalid, another change is under way, or a cell fails. It does not begin if a collection cannot move: one
+    /// above 8 MiB, or any between nodes older than 0.1.3. Clients keep working in any phase:
     /// [`Cells::resume`] and [`Cells::abort`] end an interrupted change.
     pub async fn change(
         &self,
@@ -107,11 +108,17 @@ impl Cells {
         map.check().map_err(ClientError::Invalid)?;
         let view = View::new(map, Some(&self.directory.last()), &self.directory.config);
         let cells = reach(&view, dead).await?;
+        if !view.map.reads_next {
+            for (cell, client) in &cells {
+                each_key(client, |key| self.check(&cells, cell, &view.map, key)).await?;
+            }
+        }
         let mut map = self.advance(&cells, view.map).await?;
         if !map.reads_next {
             sleep(map.lease).await;
-            for cell in cells.keys() {
-                self.sweep(&cells, cell, &map, &mut moved).await?;
+            // A target lists what is left of an earlier stay, which must not come back.
+            for (cell, client) in &cells {
+                moved.copied += each_key(client, |key| self.transfer(&cells, cell, &map, key)).await?;
             }
             map = self.advance(&cells, CellMap { reads_next: true, ..map }).await?;
         }
@@ -127,31 +134,24 @@ impl Cells {
         Ok(map)
     }
 
-    /// Copies the moving keys that `cell` lists. A target lists what is left of an earlier stay, which must not come back.
-    async fn sweep(
+    /// Large collections that move side by side take longer than a call.
+    fn deadline_of_key(&self, map: &CellMap) -> Deadline {
+        Deadline::after(self.directory.config.timeout.max(map.lease))
+    }
+
+    /// Fails if `key` has to leave `cell`, and cannot.
+    async fn check(
         &self,
         cells: &Reached,
         cell: &str,
         map: &CellMap,
-        moved: &mut Moved,
-    ) -> Result<(), ClientError> {
-        let mut cursor = 0;
-        loop {
-            let page = cells[cell].scan(cursor, None, CELL_SCAN_KEYS).await?;
-            let copies = stream::iter(page.keys).map(|key| self.transfer(cells, cell, map, key));
-            // All run to their end, because a copy checks itself last.
-            for copied in copies.buffer_unordered(CELL_COPIES).collect::<Vec<_>>().await {
-                match copied? {
-                    Copied::Value => moved.copied += 1,
-                    Copied::Collection => moved.left_behind += 1,
-                    Copied::Nothing => {}
-                }
-            }
-            cursor = page.cursor;
-            if cursor == 0 {
-                return Ok(());
-            }
+        key: Key,
+    ) -> Result<Copied, ClientError> {
+        let (from, to) = map.place(&key);
+        if let Some(target) = cells.get(to).filter(|_| from == cell && to != cell) {
+            Box::pin(collection::check(&cells[cell], target, &key, self.deadline_of_key(map))).await?;
         }
+        Ok(Copied::Nothing)
     }
 
     /// Says what has left `cell`.
@@ -162,7 +162,7 @@ impl Cells {
         map: &CellMap,
         key: Key,
     ) -> Result<Copied, ClientError> {
-        let ((from, to), deadline) = (map.place(&key), self.deadline(&QUORUM));
+        let ((from, to), deadline) = (map.place(&key), self.deadline_of_key(map));
         let is_moving = from != to && [from, to].contains(&cell) && key.as_bytes() != MAP_KEY.as_bytes();
         let Some(target) = cells.get(to).filter(|_| is_moving) else { return Ok(Copied::Nothing) };
         if self.directory.current(deadline).await?.map.version != map.version {
@@ -173,6 +173,27 @@ impl Cells {
             None => target.delete(key, &QUORUM).await.map(|_| Copied::Nothing)?,
         };
         Ok(if cell == from { copied } else { Copied::Nothing })
+    }
+}
+
+/// Takes `step` for each key of a cell, and counts the values that it has copied.
+async fn each_key<F>(cell: &Client, step: impl Fn(Key) -> F) -> Result<u64, ClientError>
+where
+    F: Future<Output = Result<Copied, ClientError>>,
+{
+    let (mut cursor, mut values) = (0, 0);
+    loop {
+        let page = cell.scan(cursor, None, CELL_SCAN_KEYS).await?;
+        // All run to their end, because a copy checks itself last.
+        for copied in
+            stream::iter(page.keys).map(&step).buffer_unordered(CELL_COPIES).collect::<Vec<_>>().await
+        {
+            values += u64::from(copied? == Copied::Value);
+        }
+        cursor = page.cursor;
+        if cursor == 0 {
+            return Ok(values);
+        }
     }
 }
 

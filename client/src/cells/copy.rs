@@ -6,7 +6,7 @@
 //! 1. A copier reads the source again. If that has changed under a tag that the copy could beat, it copies again.
 //! 2. A superseded copy is repeated once with a larger tag. Whoever supersedes that one sees the source by rule 1.
 
-use super::QUORUM;
+use super::{QUORUM, collection};
 use crate::{CallOptions, Client, ClientError, Found, Key, Outcome, Tag, site::Deadline};
 use shoal_membership::cluster_time::DISAGREEMENT;
 use std::time::Duration;
@@ -16,8 +16,6 @@ use std::time::Duration;
 pub(super) enum Copied {
     Value,
     Nothing,
-    /// The target holds nothing instead.
-    Collection,
 }
 
 pub(super) async fn copy(
@@ -32,7 +30,12 @@ pub(super) async fn copy(
         let before = tag_above(from, floor)?;
         let found = match from.get(key.clone(), &options()).await {
             Err(ClientError::Invalid(_)) => {
-                return to.delete(key.clone(), &options()).await.map(|_| Copied::Collection);
+                if collection::copy(from, to, key, deadline).await? {
+                    return Ok(Copied::Value);
+                }
+                // The target has given the collection a tag of its own, which the next copy must beat.
+                was_superseded = false;
+                continue;
             }
             found => found?,
         };

@@ -1,6 +1,7 @@
 //! Cells: independent clusters, each for a part of the users.
 
 mod change;
+mod collection;
 mod copy;
 mod directory;
 mod layout;

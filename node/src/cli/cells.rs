@@ -156,7 +156,7 @@ fn report(Moved { copied, left_behind, .. }: Moved, json: bool) -> anyhow::Resul
     if json {
         return output::json(&json!({ "copied": copied, "left_behind": left_behind }));
     }
-    output::line(format!("done; keys copied: {copied}, collections left behind: {left_behind}"))
+    output::line(format!("done; keys copied: {copied}"))
 }
 
 fn cell(text: &str) -> Result<(String, Cell), String> {

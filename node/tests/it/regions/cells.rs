@@ -9,7 +9,7 @@ use crate::{
 };
 use futures::future::join_all;
 use shoal_client::{
-    CallOptions, Cells, Client, ClientError, Consistency, Key, Value,
+    Cache, CallOptions, Cells, Client, ClientError, Consistency, Key, Reply, Value,
     cells::{DeadCells, Layout},
 };
 use std::{cell::Cell, time::Duration};
@@ -129,20 +129,56 @@ async fn a_user_moves_under_load_and_never_reads_behind_a_write() {
     for name in ["{ann}:kept", "{ann}:deleted"] {
         cells.set(key(name), value(1), HOUR, QUORUM).await.unwrap();
     }
-    cells.client(&key("ann")).await.unwrap().unordered_set(key("{ann}:set")).add(["x"]).await.unwrap();
+    let ann = async |line: &str| {
+        let cache = Cache::from(cells.client(&key("ann")).await.unwrap()).with_prefix("{ann}:");
+        cache.command(Vec::from_iter(line.split(' '))).quorum().await.unwrap()
+    };
+    for line in [
+        "SADD set x",
+        "HSET hash f v",
+        "EXPIRE hash 3600",
+        "RPUSH list a b",
+        "ZADD sorted 2 m",
+        "XADD stream 1-1 f v",
+        "XGROUP CREATE stream g 0",
+    ] {
+        ann(line).await;
+    }
+    let reads = [
+        "SMEMBERS set",
+        "HGETALL hash",
+        "PEXPIRETIME hash",
+        "LRANGE list 0 -1",
+        "ZSCORE sorted m",
+        "XRANGE stream - +",
+        "XINFO GROUPS stream",
+    ];
+    let collections = join_all(reads.map(ann)).await;
+
+    let half = format!("RPUSH long {}", "x".repeat(5 << 20));
+    for _ in 0..2 {
+        ann(&half).await;
+    }
+    let refusal =
+        cells.change(|layout| layout.assign("ann", away), DeadCells::Fail).await.unwrap_err().to_string();
+    assert!(refusal.contains("{ann}:long cannot move") && cells.map().version == 1, "{refusal}");
+    ann("DEL long").await;
 
     let is_over = Cell::new(false);
     let moving = async {
-        assert_eq!(succeed(a, &format!("move ann {away}")).await["left_behind"], 1);
+        assert_eq!(succeed(a, &format!("move ann {away}")).await["left_behind"], 0);
         join_all(clients.iter().map(|cells| learns(cells, 4))).await;
         is_over.set(true);
     };
     futures::join!(moving, join_all(["{ann}:0", "{ann}:1"].map(|name| load(&clients, name, &is_over))));
     assert_eq!(cells.map().place(&key("ann")), (away, away));
+    assert_eq!(join_all(reads.map(ann)).await, collections);
     let kept = cells.get(key("{ann}:kept"), QUORUM).await.unwrap();
     assert!(kept.value == Some(value(1)) && kept.outcome.ttl.is_some(), "{kept:?}");
 
-    // The old cell still holds both keys.
+    // The old cell still holds all keys.
+    ann("DEL set").await;
+    ann("LPOP list").await;
     cells.delete(key("{ann}:deleted"), QUORUM).await.unwrap();
     cells.client(&key("ann")).await.unwrap().increment(key("{ann}:kept"), 1, None, QUORUM).await.unwrap();
     interrupt(cells, |layout| layout.assign("ann", home)).await;
@@ -151,6 +187,7 @@ async fn a_user_moves_under_load_and_never_reads_behind_a_write() {
     refuse(a, "weight a 5", "under way").await;
     cells.resume(DeadCells::Fail).await.unwrap();
     assert_eq!((read(cells, "{ann}:kept").await, read(cells, "{ann}:deleted").await), (Some(value(2)), None));
+    assert_eq!([ann("SCARD set").await, ann("LLEN list").await], [0, 1].map(Reply::Integer));
 
     interrupt(cells, |layout| layout.assign("ann", away)).await;
     cells.abort(DeadCells::Fail).await.unwrap();
