@@ -12,6 +12,8 @@ mod latency;
 #[expect(unreachable_pub, reason = "it is the root of a crate")]
 #[path = "../examples/shop/src/lib.rs"]
 mod shop;
+#[path = "application/storefront.rs"]
+mod storefront;
 
 use shoal_client::{CallOptions, Consistency, Key, Value};
 use shoal_sim::{Simulation, fault::FaultKind};

@@ -4,7 +4,7 @@ use crate::support::cluster::TestCluster;
 use shoal_client::{Cache, Error};
 use std::{io, sync::Mutex, time::Duration};
 
-async fn open(cluster: &TestCluster, node: usize) -> Cache {
+pub(super) async fn open(cluster: &TestCluster, node: usize) -> Cache {
     let address = cluster.nodes[node].config.listen.grpc;
     Cache::open(&format!("shoal://{address}?level=quorum&timeout=30s&connect_timeout=10s")).await.unwrap()
 }

@@ -24,4 +24,5 @@ mod slow_links;
 mod slow_machines;
 mod smart_client;
 mod stampede;
+mod storefront;
 mod touch;
