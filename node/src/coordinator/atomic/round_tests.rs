@@ -170,6 +170,20 @@ fn a_round_without_promises_has_done_nothing() {
 }
 
 #[test]
+fn an_interrupted_round_leaves_no_doubt_if_it_has_only_decided_bases() {
+    let too_old: Run =
+        || deletion().map(|it| Proposal { decisions: [Decision::TooOld(UnixMillis(1))].into(), ..it });
+    for (run, maybe) in [(too_old, false), (deletion, true)] {
+        let (mut play, outbid) =
+            (Play::among(3, promise(), run), || Ok(RoundAnswer::Refused(Refusal::Outbid(BALLOT))));
+        play.steps();
+        play.hear(B, Ok(RoundAnswer::Promise(promise())));
+        play.hear(B, outbid());
+        assert_eq!(play.hear(C, outbid()), format!("Interrupted, maybe: {maybe}"));
+    }
+}
+
+#[test]
 fn a_guess_is_decided_after_one_round_trip() {
     let mut play = Play::guess(&[]);
     assert_eq!(play.steps(), "guess B");
