@@ -35,7 +35,7 @@ impl TlsConfig {
         }
     }
 
-    /// The same handshake on a socket that gRPC does not own.
+    /// Makes the TLS handshake on a socket that gRPC does not own.
     pub(crate) fn secure(
         &self,
         address: &str,

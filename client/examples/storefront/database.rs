@@ -11,7 +11,7 @@ pub(super) struct Product {
 pub(super) struct Database(Mutex<BTreeMap<u64, Product>>);
 
 impl Database {
-    /// Has the products 1 to 9.
+    /// A database with the products 1 to 9.
     pub(super) fn new() -> Self {
         Self(Mutex::new((1..10).map(|id| (id, Product { cents: 100 * id })).collect()))
     }

@@ -31,7 +31,7 @@ impl<'a, T, E> Call<'a, T, E> {
         Self { options, start: Some(Box::new(|options| Box::pin(start(options)))), running: None }
     }
 
-    /// Chooses the consistency level. Counters and locks always use a quorum.
+    /// Chooses the consistency level. It cannot lower the level of a counter, and a lock always uses a quorum.
     pub fn level(mut self, level: Consistency) -> Self {
         self.options.call.consistency = Some(level);
         self

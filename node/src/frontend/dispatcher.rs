@@ -312,7 +312,7 @@ impl Dispatcher {
         Some(answer)
     }
 
-    /// The same for a change of the expiry of an edit, which this node edits in place. The reply tells no outcome.
+    /// Tries to change the expiry of an edit in place. The reply tells no outcome.
     pub(super) fn try_edit_expiry(
         &self,
         command: &Command,

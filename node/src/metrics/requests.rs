@@ -410,7 +410,7 @@ impl FrontendRequests {
         self.counts.failures.at(failure_row(self.frontend, operation) + failure as usize).inc();
     }
 
-    /// The same for a request of this `level`.
+    /// Counts a failed request of this `level`.
     pub(crate) fn failed_at(&self, operation: Operation, level: Consistency, failure: Failure) {
         self.failed(operation, failure);
         self.counts.failed_levels[self.frontend][level as usize].fetch_add(1, Relaxed);

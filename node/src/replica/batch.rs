@@ -85,7 +85,7 @@ impl LocalReplica {
         }
     }
 
-    /// Has the `leader` run an edit at ONE. `None` if it has not run. `packed` is room for the output.
+    /// Runs an edit at ONE as its `leader`. `None` if it has not run. `packed` is room for the output.
     fn answer_edit(
         &self,
         leader: &dyn Leads,

@@ -155,7 +155,7 @@ impl RequestLog {
         entries
     }
 
-    /// The same, but the latest of each kind comes before all repeats, so that one pipeline does not hide the rest.
+    /// Recent entries. The latest of each kind comes before all repeats, so that one pipeline does not hide the rest.
     pub(crate) fn varied(&self, count: usize) -> Vec<Entry> {
         let (mut firsts, mut repeats) = (Vec::<Entry>::new(), Vec::new());
         for entry in self.latest(usize::MAX) {
@@ -165,7 +165,7 @@ impl RequestLog {
         firsts.into_iter().chain(repeats).take(count).collect()
     }
 
-    /// Has it sample from the next second on, for a while.
+    /// Samples requests from the next second on, for a while.
     pub(crate) fn watch(&self) {
         self.watched_seconds.store(WATCHED_SECONDS, Relaxed);
     }

@@ -56,7 +56,7 @@ impl<'a> Clients<'a> {
         Self { world, name, actor: name.to_owned(), redis: Connections::default(), rng, keys, values: 0 }
     }
 
-    /// Has the calls of this episode be the same, whatever came before it.
+    /// Makes the calls of this episode the same, whatever came before it.
     pub(super) fn begin_episode(&mut self, number: usize) {
         self.actor = format!("{}-{number}", self.name);
         self.rng = self.world.plan.options.stream(&self.actor);

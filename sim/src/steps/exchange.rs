@@ -55,7 +55,7 @@ pub(crate) fn shrink(
     Ok(Some(Shrunk { steps, before, after: smallest.steps, runs }))
 }
 
-/// Has the run of `command` take these steps or all, and list them.
+/// Makes the run of `command` take these steps or all, and list them.
 pub(crate) fn select(command: &mut Command, steps: Option<&str>) {
     command.env(LIST_STEPS, "1").env_remove(STEPS).envs(steps.map(|steps| (STEPS, steps)));
 }

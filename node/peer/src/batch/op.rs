@@ -76,7 +76,7 @@ pub enum Action<'a> {
     Touch(Touch),
     /// Takes part in a round of edits.
     Round(Phase, Packet<'a>),
-    /// Has the leader run this packed [`Program`](shoal_proto::types::Program) in place. It must not be sent twice.
+    /// Asks the leader to run this packed [`Program`](shoal_proto::types::Program) in place. It must not be sent twice.
     Edit(&'a [u8]),
     /// Stores these packed [`Edits`].
     Replicate(&'a [u8]),

@@ -63,7 +63,7 @@ impl Subject {
 }
 
 impl Dispatcher {
-    /// The same for the requests of one caller.
+    /// A dispatcher whose requests are logged under one caller.
     pub(in crate::frontend) fn for_caller(&self, address: Arc<str>, user: &str, name: &[u8]) -> Self {
         Self { caller: Some(Caller::new(self.requests.protocol(), address, user, name)), ..self.clone() }
     }
@@ -109,7 +109,7 @@ impl Dispatcher {
         });
     }
 
-    /// The same for any other request that was waited for.
+    /// Tells the request log that a request that was waited for has ended.
     pub(super) fn log_ended(
         &self,
         subject: Subject,

@@ -33,7 +33,7 @@ pub(in crate::frontend) fn status(error: &CoordinatorError) -> Status {
     status_with_names(error, "")
 }
 
-/// The same, and its message says who is [`missing`](crate::frontend::Dispatcher::missing).
+/// The status for `error`, with a message that says who is [`missing`](crate::frontend::Dispatcher::missing).
 pub(in crate::frontend) fn status_with_names(error: &CoordinatorError, missing: &str) -> Status {
     let kind = kind(error);
     let mut details = vec![info(kind, facts(error))];

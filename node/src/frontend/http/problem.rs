@@ -150,7 +150,7 @@ impl Problem {
         problem
     }
 
-    /// The same with a longer detail.
+    /// Appends to the detail.
     pub(super) fn adding(mut self, detail: &str) -> Self {
         self.0.document.detail.push_str(detail);
         self

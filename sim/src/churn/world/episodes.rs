@@ -58,7 +58,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Has the episode of this number draw the same, whether or not an earlier one was left out.
+    /// Makes the episode of this number draw the same, whether or not an earlier one was left out.
     pub(super) fn begin_episode(&mut self, number: usize) {
         self.clients.begin_episode(number);
         if number > 1 {

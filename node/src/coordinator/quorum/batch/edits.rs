@@ -38,7 +38,7 @@ impl StoppingLeader {
 }
 
 impl Driver<'_, '_> {
-    /// Has the leader run `program`.
+    /// Asks the leader to run `program`.
     #[inline]
     pub(super) fn edit(&mut self, program: Arc<Program>) {
         let (view, now) = (self.view(), self.batch.now.millis());
