@@ -14,7 +14,19 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from typing import Any
 
-from harness import TURNS, Connection, Machine, Refusal, Server, connected, encode, free_port, shoal, spread, wait_for
+from harness import (
+    TURNS,
+    Connection,
+    Machine,
+    Refusal,
+    Server,
+    connected,
+    encode,
+    free_port,
+    shoal,
+    spread,
+    wait_for,
+)
 
 PEER = os.environ.get("PEER", "valkey-server")
 CLIENTS, PIPELINE, SECONDS = 4, 16, 1.0
