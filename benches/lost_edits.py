@@ -45,7 +45,7 @@ def count(connection: Connection) -> int:
             connection.stream.write(encode(["INCR", "counter"]) * PIPELINE)
             connection.stream.flush()
             for _ in range(PIPELINE):
-                last = max(last, connection.reply())
+                last = connection.reply()
     return int(last)
 
 
