@@ -17,6 +17,7 @@ STATED = {
     ("debug", "tokens"): "Shoal has only SLEEP",
     ("hotkeys|get", "arity"): "Shoal takes COUNT",
     ("hotkeys|get", "tokens"): "Shoal takes COUNT",
+    ("slowlog|get", "tokens"): "Shoal takes DETAILS",
     ("sort", "key specifications"): NO_PATTERNS,
     ("sort_ro", "key specifications"): NO_PATTERNS,
     ("xadd", "tokens"): ONLY_REDIS,
