@@ -261,12 +261,15 @@ pub(crate) fn at(level: Consistency, name: &str) -> redis::Cmd {
     command
 }
 
-/// Waits for a condition.
+/// Waits for a condition. Many checks start a process, so the pauses grow with the wait.
 pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     while !holds().await {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        tokio::time::sleep(
+            (began.elapsed() / 10).clamp(Duration::from_millis(10), Duration::from_millis(200)),
+        )
+        .await;
     }
 }
 
