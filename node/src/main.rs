@@ -7,11 +7,6 @@ use cli::{Cli, output};
 use std::process::ExitCode;
 use tokio::runtime::Runtime;
 
-/// Requests between nodes make many short-lived allocations, which it serves faster than the system's allocator. `cli/heap.rs`
-/// bounds what it holds on to.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     let _flush = output::FlushGuard;
     let cli = Cli::parse();

@@ -23,8 +23,6 @@ const REST: u32 = 8;
 const RELEASE_AGAIN: Duration = Duration::from_secs(5);
 /// What the heap of a busy thread takes on huge pages: four times as much as without them.
 const THREAD_BYTES: u64 = 8 * MIB;
-/// The allocator's smallest unit.
-const SLICE_KIB: std::ffi::c_long = 64;
 
 /// Huge pages speed up the index, so the heap keeps them where the threads cannot waste much of the memory.
 pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
@@ -34,6 +32,9 @@ pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
 }
 
 pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
+    for node in nodes {
+        node.on_each_core(shoal_heap::cache_blocks).await;
+    }
     // The part of the excess that a compaction cannot reach, as far as is known.
     let mut floor = 0;
     let (mut next_release, mut next_compaction) = (Instant::now(), Instant::now());
@@ -80,14 +81,13 @@ fn excess(nodes: &[&RunningNode]) -> u64 {
 
 fn use_small_pages() {
     shoal_pages::keep_huge_pages_to_pool();
-    // Otherwise it returns only whole huge pages.
-    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, SLICE_KIB);
+    shoal_heap::release_small_pages();
 }
 
 async fn release(nodes: &[&RunningNode]) {
     for node in nodes {
         // Only a page's own thread can give it up, and an idle one never does.
-        node.on_each_core(|| mimalloc::collect(false)).await;
+        node.on_each_core(|| shoal_heap::collect(false)).await;
     }
     in_background(shoal_pages::release_all_unused).await;
 }
@@ -102,7 +102,7 @@ async fn compact(nodes: &[&RunningNode]) {
 async fn in_background(work: impl FnOnce() + Send + 'static) {
     let done = spawn_blocking(|| {
         work();
-        mimalloc::collect(true);
+        shoal_heap::collect(true);
     });
     // A panic has been reported already.
     _ = done.await;
