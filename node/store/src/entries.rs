@@ -353,6 +353,12 @@ impl Entries {
         Some((to, Some(at)))
     }
 
+    /// See [`Fields::write_expiry`].
+    pub(super) fn renew(&mut self, at: Loc, fields: &Fields) {
+        fields.write_expiry(self.arena.slot_mut(at));
+        self.index.note_change(fields.vnode, last_change(&fields.rank()));
+    }
+
     /// The last of a list as far as its order is known.
     pub(super) fn last(&self, list: usize) -> Option<Loc> {
         self.order.last(&self.ends, list)

@@ -31,9 +31,10 @@ impl Store {
 
     /// Fetches the watermarks and the digest of a vnode, which every change needs.
     #[doc(hidden)]
+    #[inline]
     pub fn prefetch_vnode(&self, vnode: Vnode) {
         self.agreement.digests.prefetch(vnode);
-        std::hint::black_box(self.watermarks(vnode));
+        self.agreement.marks.prefetch(vnode);
     }
 
     /// Holds the locks of all the shards at once, because the processor overlaps no fetches across a locked instruction. It skips

@@ -149,6 +149,20 @@ impl Fields {
         header_len(self.flags(cut))
     }
 
+    /// Writes a new expiry into the header of a value that has an expiry and a touch count already.
+    pub(super) fn write_expiry(&self, bytes: &mut [u8]) {
+        let (expiry_at, touch_at) = (expiry_at(bytes), header_len_of(bytes) - TOUCH_LEN);
+        bytes[0] = bytes[0] & !GUARDED_VALUE | if self.is_guarded { GUARDED_VALUE } else { 0 };
+        bytes[expiry_at..][..MILLIS]
+            .copy_from_slice(&self.expires_at.unwrap_or_default().0.to_le_bytes()[..MILLIS]);
+        self.write_touch(&mut bytes[touch_at..]);
+    }
+
+    fn write_touch(&self, bytes: &mut [u8]) {
+        bytes[..2].copy_from_slice(&self.touch.to_le_bytes());
+        bytes[2..TOUCH_LEN].copy_from_slice(&self.touched_at.map_or(0, Tag::to_bits).to_le_bytes());
+    }
+
     /// Writes the long header of an entry that is in no list yet; returns its length.
     pub(super) fn write(&self, bytes: &mut [u8], cut: bool, form: Form) -> usize {
         let flags = self.flags(cut);
@@ -182,9 +196,7 @@ impl Fields {
             }
         }
         if flags & u16::from(TOUCH) != 0 {
-            bytes[at..at + 2].copy_from_slice(&self.touch.to_le_bytes());
-            let change_tag = self.touched_at.map_or(0, Tag::to_bits);
-            bytes[at + 2..at + TOUCH_LEN].copy_from_slice(&change_tag.to_le_bytes());
+            self.write_touch(&mut bytes[at..]);
         }
         header_len(flags)
     }

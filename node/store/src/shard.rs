@@ -6,6 +6,7 @@ mod edited;
 mod eviction_records;
 mod imports;
 mod listing;
+mod renewal;
 mod seen;
 mod snapshot;
 mod stubs;
@@ -365,8 +366,9 @@ impl Shard {
         match (kept, found) {
             (Some(at), _) => self.replace(at, &new, cause),
             (None, Some(at)) => {
-                self.displace(at, place.vnode, place.hash);
-                self.add(&new, cause);
+                let old = self.entries.fields_in(at, place.vnode);
+                self.unlink(at, &old, place.hash);
+                self.add_in_place_of(Some(&old), &new, cause);
             }
             (None, None) => self.add(&new, cause),
         }
@@ -627,9 +629,14 @@ impl Shard {
     }
 
     fn add(&mut self, new: &New<'_>, cause: Cause) {
-        if self.insert(new, cause) {
-            self.agreement.digests.add(new.hash, &new.fields);
-        } else {
+        self.add_in_place_of(None, new, cause);
+    }
+
+    /// Stores a new entry. In the digests it replaces an `old` one that is unlinked.
+    fn add_in_place_of(&mut self, old: Option<&Fields>, new: &New<'_>, cause: Cause) {
+        let is_stored = self.insert(new, cause);
+        self.agreement.digests.replace(new.hash, old, is_stored.then_some(&new.fields));
+        if !is_stored {
             self.note_lost((new.key.len() + new.fields.value_len) as u64);
         }
     }

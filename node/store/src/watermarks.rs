@@ -29,6 +29,7 @@ pub(super) struct Marks {
 
 /// Bits of tags, 0 for none.
 #[derive(Default)]
+#[repr(align(32))]
 struct Mark {
     sealed: AtomicU64,
     confirmed: AtomicU64,

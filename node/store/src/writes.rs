@@ -2,6 +2,7 @@
 
 use crate::{COOLED_AT_ONCE, Holders, Store, body::Body, class, loan::Loan, record, shard::Due};
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The bytes that an entry takes in index and sketch, roughly.
 pub(crate) const ENTRY_OVERHEAD: u64 = 10;
@@ -102,6 +103,28 @@ impl Store {
         };
         self.divide(&mut loan, Some(new));
         put()
+    }
+
+    /// Stores a user's change of expiry without copying the value, with the effect that a put of `version` would have. It takes only
+    /// the next change of a plain string whose expiry was changed before. False if it has changed nothing.
+    #[doc(hidden)]
+    pub fn renew(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        version: &Version,
+        holders: Holders,
+        now: UnixMillis,
+    ) -> bool {
+        // Compression and regions follow each change of a value.
+        if self.compresses.load(Relaxed) || self.has_regions() {
+            return false;
+        }
+        let place = self.place(vnode, key);
+        let mut shard = self.lock_shard(place.hash);
+        let is_renewed = shard.renew(place, version, holders, now).is_some();
+        self.steer(&mut shard);
+        is_renewed
     }
 
     /// Forgets the value or tombstone of `key` if its tag is at or under `through`. Returns whether it did.

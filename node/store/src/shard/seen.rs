@@ -58,12 +58,16 @@ impl Seen<'_> {
     /// Its version. The hash reads all of the value; of a long string, only the first time.
     #[must_use]
     pub fn version(&self) -> Version {
-        if let Some(summary) = self.entries.summary(self.at) {
-            return Version { value_hash: summary.hash, ..self.rank() };
+        Version { value_hash: self.value_hash(), ..self.rank() }
+    }
+
+    pub(super) fn value_hash(&self) -> u64 {
+        if let Some((_, value)) = self.entries.small_string(self.at) {
+            return Value::hash_of(value);
         }
-        let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
-        let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
-        Version { value_hash, ..self.rank() }
+        self.entries
+            .summary(self.at)
+            .map_or_else(|| self.entries.value(self.at).hash(), |summary| summary.hash)
     }
 
     /// A copy of it.

@@ -4,6 +4,7 @@ mod collections;
 mod headers;
 mod laws;
 mod model;
+mod renewal;
 mod room;
 mod snapshots;
 mod sparing;

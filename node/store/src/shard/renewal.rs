@@ -1,0 +1,52 @@
+//! Renews the expiry of a string in its header. Sessions get one such change with each request, and their value need not move.
+
+use super::*;
+
+impl Shard {
+    /// See [`Store::renew`](crate::Store::renew). `None` if it has changed nothing.
+    pub(crate) fn renew(
+        &mut self,
+        place: Place<'_>,
+        version: &Version,
+        holders: Holders,
+        now: UnixMillis,
+    ) -> Option<()> {
+        let Place { vnode, hash, key } = place;
+        let at = self
+            .find(place, now)
+            .filter(|at| self.is_live(*at) && !record::is_cold(self.entries.head(*at)))?;
+        let (old, seen) = (
+            self.entries.fields_in(at, vnode),
+            Seen { entries: &self.entries, at, expanded: &OnceLock::new() },
+        );
+        // With these fields in both versions, the header keeps its length.
+        let ((old_due, _), (due, stamp)) =
+            (old.expires_at.zip(old.touched_at)?, version.expires_at.zip(version.touched_at)?);
+        let is_next = old.tag == version.tag && old.touch < version.touch && version.ballot().is_none();
+        let is_in_time = due > now && self.agreement.marks.sealed(vnode) < Some(stamp);
+        (is_next && is_in_time && seen.is_string() && seen.value_hash() == version.value_hash)
+            .then_some(())?;
+
+        let is_guarded = self.guard(vnode, Some(at), version, holders);
+        let new = Fields {
+            touch: version.touch,
+            expires_at: Some(due),
+            touched_at: Some(stamp),
+            is_guarded,
+            ..old
+        };
+        let stays_due = self.wheel.shares_bucket(due, old_due);
+        if !stays_due {
+            self.forget_due(at);
+        }
+        self.entries.renew(at, &new);
+        if !stays_due {
+            self.wheel.add(&mut self.entries, at);
+        }
+        self.agreement.digests.replace(hash, Some(&old), Some(&new));
+        self.notify_change(&New::without_value(hash, new, key));
+        self.note_use(at, hash, 1);
+        self.edited.note(hash, false);
+        Some(())
+    }
+}
