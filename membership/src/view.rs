@@ -14,7 +14,10 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 use tokio::{sync::watch, time::Instant};
@@ -276,6 +279,8 @@ pub struct Cluster {
     facts: Mutex<Facts>,
     /// The newest view: what is read for every request.
     newest: ArcSwap<ClusterView>,
+    /// Its address, which is stored first.
+    newest_address: AtomicUsize,
     /// The bits of the newest record's [`Databases`].
     databases: AtomicU64,
     /// A bit for each of its keyspaces that has a single slot.
@@ -327,6 +332,7 @@ impl Cluster {
         let (views, _) = watch::channel(view.clone());
         Self {
             facts: Mutex::new(facts),
+            newest_address: Arc::as_ptr(&view).addr().into(),
             newest: ArcSwap::new(view),
             databases: AtomicU64::default(),
             single_slots: AtomicU64::default(),
@@ -361,6 +367,14 @@ impl Cluster {
     #[must_use]
     pub fn glance(&self) -> Guard<Arc<ClusterView>> {
         self.newest.load()
+    }
+
+    /// Whether no view has replaced `view`. It costs one load, because every write asks.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_newest(&self, view: &Arc<ClusterView>) -> bool {
+        self.newest_address.load(SeqCst) == Arc::as_ptr(view).addr()
     }
 
     /// Which keyspace each database names. It costs one load, because Redis connections ask before every batch of commands.
@@ -557,6 +571,7 @@ impl Cluster {
         if changed {
             // Sent under the lock, so that views are published in the order of the changes.
             let view = Arc::new(facts.view());
+            self.newest_address.store(Arc::as_ptr(&view).addr(), SeqCst);
             self.newest.store(view.clone());
             self.views.send_replace(view);
         }

@@ -40,19 +40,25 @@ impl Call {
     pub fn reused<T>(
         &mut self,
         command: &'static Command,
-        key: Key,
+        key: impl Into<NamedKey>,
         rest: impl Iterator<Item = Bytes>,
         work: impl FnOnce(&Self) -> T,
     ) -> T {
         self.command = Some(command);
         let Program { keys, arguments } = Arc::make_mut(&mut self.program);
-        arguments.extend([command.name.into(), key.to_bytes()].into_iter().chain(rest));
         keys.push(key.into());
+        arguments.extend([command.name.into(), keys[0].name.clone()].into_iter().chain(rest));
         let result = work(self);
         let Program { keys, arguments } = Arc::make_mut(&mut self.program);
         keys.clear();
         arguments.clear();
         result
+    }
+
+    /// Its program, for a caller that outlives it.
+    #[must_use]
+    pub fn shared(&self) -> Arc<Program> {
+        self.program.clone()
     }
 
     /// Runs the program. An error is an output, too, and has changed nothing.

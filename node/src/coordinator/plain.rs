@@ -115,6 +115,7 @@ impl Coordinator {
         change: &Change,
         outcome: WriteOutcome,
         reached: Consistency,
+        now: UnixMillis,
     ) -> Outcome {
         let Version { tag, expires_at, .. } = change.rank();
         if outcome.superseded_by.is_some() {
@@ -131,7 +132,7 @@ impl Coordinator {
             tag: Some(tag),
             revision: Some(tag),
             expires_at,
-            ttl: self.ttl(expires_at),
+            ttl: expires_at.map(|at| at.saturating_since(now)),
             reached,
             asked: outcome.asked,
             answered: outcome.answered,

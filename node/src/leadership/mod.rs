@@ -20,7 +20,7 @@ use shoal_peer::{
     batch::fence,
     message::{Claim, Grant, KeepLeading, Lead, PeerError, Resign},
 };
-use shoal_proto::types::{NodeId, Tag, Vnode, WriterId};
+use shoal_proto::types::{NodeId, Tag, UnixMillis, Vnode, WriterId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -133,8 +133,19 @@ impl Leadership {
 
         let Some(asked) = self.ballot(&view) else { return };
         let until = asked.millis().saturating_add(LEADER_LEASE);
+        let lately = Tag::from_ticks(
+            Tag::first_tick(UnixMillis(now.0.saturating_sub(YIELD.as_millis() as u64))),
+            asked.writer(),
+        );
         let (mut claims, mut outbid) = (BTreeMap::<u16, Vec<Claim>>::new(), Vec::new());
         for vnode in Vec::from_iter(view.my_vnodes().into_iter().filter(|vnode| self.leads(&view, *vnode))) {
+            // The comparison would copy a rival's newest edits without their receipts, and their repeats would end in doubt.
+            if !self.candidacies.contains_key(&vnode)
+                && lately.is_some_and(|it| local.acceptor().has_rival(vnode, it))
+            {
+                self.review_within(YIELD / 2);
+                continue;
+            }
             let candidacy = self
                 .candidacies
                 .entry(vnode)

@@ -61,9 +61,10 @@ impl LocalReplica {
                 has_changes || next.iter().flatten().any(|op| is_atomic(op) || op.action.is_write());
             let writes = next.iter().flatten().filter(|op| op.action.is_write() && !is_atomic(op));
             writes.for_each(|op| self.store.prefetch_vnode(op.vnode));
-            self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
+
             self.acceptor()
                 .prefetch_vnodes(next.iter().flatten().filter(|op| is_atomic(op)).map(|op| op.vnode));
+            self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             for op in &next {
                 let answered = op.as_ref().and_then(|op| match op.action {
                     Action::Round(..) => self.acceptor().answer_round(&view, (ops, op), &takes, now, answers),
@@ -73,8 +74,8 @@ impl LocalReplica {
                         now,
                         (answers, &mut output),
                     ),
-                    Action::Replicate(edits) => {
-                        let is_stored = self.acceptor().store_edits(&view, &ops.unpack(edits)?, now);
+                    Action::Replicate(_) => {
+                        let is_stored = self.acceptor().store_edits(&view, &ops.edits(op)?, now);
                         is_stored.then(|| answers.push(Answer::Written(WriteAnswer::default()), []))
                     }
                     action if action.is_write() => self.answer_write(&view, (ops, op), now, answers),
@@ -229,6 +230,11 @@ impl LocalReplica {
     ) -> Result<WriteAnswer, Refusal> {
         match change {
             Change::Entry(entry) => self.write_for_user(view, vnode, key, entry, is_above_one, now),
+            Change::Touch(touch)
+                if let Some(answer) = self.renew(view, (vnode, key), &touch.version(), is_above_one, now) =>
+            {
+                answer
+            }
             Change::Touch(touch) => {
                 let entry = self.touched((vnode, key), touch, now).ok_or(Refusal::LacksBase)?;
                 self.write_for_user(view, vnode, key, &entry, is_above_one, now)

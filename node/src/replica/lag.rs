@@ -5,6 +5,7 @@
 //! that has arrived. It never arrives at a node without a copy, which thus asks the leader for the whole [`SPREAD_MS`].
 
 use crate::mutant;
+use prefetch_index::prefetch_index;
 use shoal_proto::types::{Tag, UnixMillis, Vnode};
 use std::sync::atomic::{
     AtomicU64,
@@ -23,6 +24,7 @@ pub(crate) struct Lag {
 }
 
 #[derive(Debug, Default)]
+#[repr(align(64))]
 struct VnodeLag {
     /// The ballot of the last edit in place that has arrived, or that this node has made.
     arrived: AtomicU64,
@@ -56,6 +58,11 @@ impl Lag {
         is_recent(self.noted.load(Acquire))
             && self.of(vnode).is_some_and(lags)
             && !mutant::active("read_lagging_copy")
+    }
+
+    #[inline]
+    pub(crate) fn prefetch(&self, vnode: Vnode) {
+        prefetch_index(&self.vnodes, usize::from(vnode.0));
     }
 
     /// When any vnode last began to lag.

@@ -376,7 +376,7 @@ impl LocalReplica {
         cause: Cause,
     ) -> Result<WriteAnswer, Refusal> {
         let (view, vnode) = self.admit(key, stamp)?;
-        self.acceptor().note_copy(vnode, &entry.rank());
+        self.acceptor().note_newer_copy(vnode, key, &entry.rank());
         self.write(&view, vnode, key, entry, cause, self.now())
     }
 
@@ -384,8 +384,8 @@ impl LocalReplica {
     pub(super) fn take_decided_hint(&self, key: &Key, stamp: Option<&Fence>, entry: &Entry) -> ReplicaAnswer {
         let written = self.admit(key, stamp).and_then(|(view, vnode)| {
             // Only its leader may have the receipt of an edit at ONE.
-            if view.has_edits_at_one() {
-                self.acceptor().note_copy(vnode, &entry.rank());
+            if view.has_edits_at_one() && !self.acceptor().has_refused(vnode, &entry.rank()) {
+                self.acceptor().note_newer_copy(vnode, key, &entry.rank());
             }
             self.write_copy(&view, vnode, key, entry, Cause::Hint, self.now())
         });
@@ -432,8 +432,7 @@ impl LocalReplica {
         is_above_one: bool,
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
-        let holders = if is_above_one { Holders::Quorum } else { Holders::Several };
-        self.write_as(view, vnode, key, entry, (Cause::User, holders), now)
+        self.write_as(view, vnode, key, entry, (Cause::User, holders_at(is_above_one)), now)
     }
 
     fn write_as(
@@ -446,11 +445,42 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
         self.share_seed(view);
-        let version @ Version { tag, .. } = entry.rank();
+
         let answer = self.put(view, vnode, key, entry, kind, now)?;
-        self.tell_leases(vnode, || self.store.hash(key), &version);
-        let newest = self.cluster.glance();
-        if !Arc::ptr_eq(view, &newest) {
+        self.after_put(view, vnode, key, &entry.rank()).map(|()| answer)
+    }
+
+    /// Stores a client's change of expiry without its value, where the store [can](Store::renew).
+    #[inline]
+    pub(super) fn renew(
+        &self,
+        view: &Arc<ClusterView>,
+        (vnode, key): (Vnode, &Key),
+        version: &Version,
+        is_above_one: bool,
+        now: UnixMillis,
+    ) -> Option<Result<WriteAnswer, Refusal>> {
+        self.clock.observe(version.stamp());
+        let holders = if has_sole_owner(view, vnode) { Holders::One } else { holders_at(is_above_one) };
+        let is_renewed = self.vnodes.trust(vnode) > Trust::Starting
+            && !self.is_gone(view, key.as_bytes(), version.tag)
+            && self.store.renew(vnode, key, version, holders, now);
+        let answer = WriteAnswer { superseded_by: None, was_live: true };
+        is_renewed.then(|| self.after_put(view, vnode, key, version).map(|()| answer))
+    }
+
+    /// Tells the leases of a write, and refuses it if its owners have changed meanwhile.
+    #[inline]
+    fn after_put(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        key: &Key,
+        version: &Version,
+    ) -> Result<(), Refusal> {
+        self.tell_leases(vnode, || self.store.hash(key), version);
+        if !self.cluster.is_newest(view) {
+            let tag = version.tag;
             self.reconsider(view, vnode, key, tag);
             if self.vnodes.trust(vnode) == Trust::Starting && !self.vnodes.is_suspended(vnode) {
                 // The vnode was disowned meanwhile, and may have been forgotten before this was stored.
@@ -459,10 +489,10 @@ impl LocalReplica {
             // A generation adopted since means a rebuild that may have passed this key by before it was stored: then
             // the acknowledgement must not count.
             if let Some(stamp) = view.stamp(vnode) {
-                self.agree(newest.clone(), vnode, &stamp)?;
+                self.agree(self.cluster.view(), vnode, &stamp)?;
             }
         }
-        Ok(answer)
+        Ok(())
     }
 
     fn put(
@@ -553,6 +583,11 @@ pub(super) fn is_expired_touch(evicted: &Version, now: UnixMillis) -> bool {
 #[inline]
 pub(super) fn has_sole_owner(view: &ClusterView, vnode: Vnode) -> bool {
     view.owners(vnode).len() == 1 && !view.is_changing(vnode)
+}
+
+/// Who holds a client's write once it is acknowledged.
+fn holders_at(is_above_one: bool) -> Holders {
+    if is_above_one { Holders::Quorum } else { Holders::Several }
 }
 
 /// The deliberate bug of a value that loses its end on the way.

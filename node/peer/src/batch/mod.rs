@@ -19,14 +19,16 @@
 mod answer;
 mod change;
 mod compact;
+mod edits;
 mod op;
 mod packed;
 mod rounds;
 
 pub use answer::{Answer, Answers, AnswersMut, Held, Verdict};
 pub use change::{Change, Touch};
+pub use edits::{Edits, EditsMut};
 pub(crate) use op::OpsMut;
-pub use op::{Action, Edits, Guess, Op, Ops, Phase};
+pub use op::{Action, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};
 pub use rounds::{Packet, RoundMessage, Rounds};
 

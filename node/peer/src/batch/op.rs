@@ -78,17 +78,8 @@ pub enum Action<'a> {
     Round(Phase, Packet<'a>),
     /// Asks the leader to run this packed [`Program`](shoal_proto::types::Program) in place. It must not be sent twice.
     Edit(&'a [u8]),
-    /// Stores these packed [`Edits`].
+    /// Stores these packed [`Edits`](super::Edits).
     Replicate(&'a [u8]),
-}
-
-/// What a leader has made in place, for the other owners.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Edits {
-    /// The entries, patches and receipts of one operation.
-    pub accept: Accept,
-    /// The ballot of the leader's last receipt before them. It tells an owner whether it has missed one.
-    pub previous: Option<Tag>,
 }
 
 /// The kinds of messages of a round.
@@ -127,7 +118,7 @@ pub(crate) struct OpsMut {
 pub struct Ops(pub(crate) Bytes);
 
 impl Action<'_> {
-    /// Whether it is a [`Change`] or [`Edits`], which the sender follows up.
+    /// Whether it is a [`Change`] or [`Edits`](super::Edits), which the sender follows up.
     #[must_use]
     #[inline]
     pub fn is_write(&self) -> bool {
@@ -267,7 +258,12 @@ impl Ops {
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Option<Op<'_>>> {
         let mut unread = Unread(&self.0);
-        std::iter::from_fn(move || unread.counted()).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
+        let next = move || {
+            // Each length says where the next one lies, so the processor cannot read ahead by itself.
+            [384, 448].into_iter().for_each(|ahead| prefetch_index(unread.0, ahead));
+            unread.counted()
+        };
+        std::iter::from_fn(next).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
     }
 
     /// The message of one of them. It shares the memory of the batch.

@@ -3,7 +3,7 @@
 //! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
 
 use super::{
-    Edits, Guess, Unread,
+    Guess, Unread,
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
@@ -181,7 +181,6 @@ structs! {
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Guess { prepare, accept, previous, cleared }
-    Edits { accept, previous }
     Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }

@@ -119,7 +119,24 @@ fn travels<T: Packed + PartialEq + Debug>(message: T) {
     assert!((0..bytes.len()).all(|len| Source::copy::<T>(&bytes[..len]).is_none()));
 }
 
-/// The same for `guess` and its edits in a shared round, beside others, and alone in the form of protocol 3.
+fn edits_travel(edits @ Edits { accept, previous }: &Edits) {
+    let (mut message, mut ops) = (EditsMut::new(accept.ballot, *previous), OpsMut::with_capacity(0));
+    for (place, (key, entry)) in accept.entries.iter().enumerate() {
+        message.push_entry((place > 0).then_some(key), entry);
+    }
+    accept.patches.iter().for_each(|patch| message.push_patch(patch));
+    accept.receipts.iter().for_each(|receipt| message.push_receipt(receipt));
+    ops.push(&Op {
+        vnode: accept.vnode,
+        fence: 0,
+        key: accept.entries[0].0.as_bytes(),
+        action: message.action(),
+    });
+    let ops = ops.take();
+    assert_eq!(ops.edits(&ops.iter().next().unwrap().unwrap()).as_ref(), Some(edits));
+}
+
+/// Sends `guess` and its edits in a shared round, beside others, and alone in the form of protocol 3.
 fn rounds_travel(guess: &Guess) {
     let keys = vec![(Key::new("other").unwrap(), None)];
     let other = |vnode, has_edits: bool| Guess {
@@ -211,6 +228,7 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         horizon: None,
     };
     let prepare = Prepare { vnode, ballot, keys, operations: vec![1, 2], issued: UnixMillis(6) };
+    edits_travel(&Edits { accept: accept.clone(), previous: Some(tag) });
     let accept = Arc::new(accept);
     for kind in [AcceptKind::Store, AcceptKind::Stage, AcceptKind::Commit] {
         travels(Intent { kind, is_finishing: true });

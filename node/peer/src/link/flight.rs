@@ -2,7 +2,7 @@
 
 use crate::{
     ReplicaError, ReplicaResult,
-    batch::{Action, Answer, Answers, Change, Edits, OpsMut},
+    batch::{Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
 use shoal_proto::types::{Key, NodeId, WriteAnswer};
@@ -71,16 +71,23 @@ impl Flight {
 
     /// Hands on the writes that need more, and wakes each waiting connection once.
     pub(super) fn land(&mut self, outcome: Outcome) {
-        if let Some((owner, resend)) = self.resend.take() {
+        // The operations have left the processor's cache by now, so it reads them only if it must.
+        let may_need_more = |place| {
+            matches!(
+                answer(&outcome, place),
+                Err(_) | Ok(Answer::Apart | Answer::Written(WriteAnswer { superseded_by: Some(_), .. }))
+            )
+        };
+        if let Some((owner, resend)) = self.resend.take()
+            && (0..self.ops.len()).any(may_need_more)
+        {
             let ops = self.ops.take();
             for (place, op) in ops.iter().enumerate() {
                 let answer = answer(&outcome, place);
                 let is_stored =
                     matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })));
                 let Some(op) = op.filter(|_| !is_stored) else { continue };
-                if let Action::Replicate(message) = op.action
-                    && let Some(edits) = ops.unpack(message)
-                {
+                if let Some(edits) = ops.edits(&op) {
                     resend.follow_up_edits(&owner, edits, answer.is_ok());
                 } else if let Some(write) = ops.written(&op)
                     && let Some(resent) = resend.follow_up(&owner, write, answer)
@@ -161,6 +168,11 @@ impl<L> Landed<L> {
 }
 
 impl<L: Copy> Landed<L> {
+    /// The names of its operations.
+    pub fn labels(&self) -> impl Iterator<Item = L> {
+        self.labels.iter().map(|(label, _)| *label)
+    }
+
     /// Each operation with its place in the batch, and its answer or why there is none.
     pub fn answers(&self) -> impl Iterator<Item = (L, u16, Result<Answer<'_>, ReplicaError>)> {
         let outcome = self.landing.outcome.get().unwrap_or(&Err(ReplicaError::Disconnected));

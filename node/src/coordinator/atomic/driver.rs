@@ -10,7 +10,7 @@ use super::{
     flight::{Flight, Operations},
     leader::{Allowance, Leader, News},
     phase::Terms,
-    proposal::{Circumstances, Operation, propose},
+    proposal::{Circumstances, Decisions, Operation, propose},
     queue::{Batch, Names, Waiting},
     room::Room,
     round::{Decided, Failure, Message, Round, Step, setback},
@@ -86,7 +86,7 @@ pub(super) struct Driver {
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
     unpublished: Unpublished,
-    ended: Vec<(Operations, Result<Decided, Failure>)>,
+    ended: Vec<(Operations, Result<Decided, Decisions>)>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, RoundResult)>,
     /// Batches that wait for flash.
@@ -364,7 +364,9 @@ impl Driver {
         if failure.maybe {
             self.unpublished.keep(round.terms.vnode, round.take_effects());
         }
-        self.ended.push((operations, Err(failure)));
+        let failures = round.failures(failure, operations.count);
+        tracing::debug!(ballot = ?round.terms.ballot.tag, ?failures, "round failed");
+        self.ended.push((operations, Err(failures)));
     }
 
     /// Notes how a round has ended.
@@ -430,7 +432,12 @@ impl Driver {
             match self.promise_here(&batch, names, view, may_guess, now, &mut loads) {
                 Ok(promised) => promised,
                 Err(_) if !loads.is_complete() => return self.load(batch, loads, may_guess),
-                Err(why) => return self.ended.push((Operations { batch, count }, Err(why.into()))),
+                Err(why) => {
+                    return self.ended.push((
+                        Operations { batch, count },
+                        Err(smallvec![Decision::Failed { why, maybe: false }; count]),
+                    ));
+                }
             };
         let operations = Operations { batch, count };
         evidence
@@ -696,10 +703,7 @@ impl Driver {
         for (Operations { mut batch, count }, result) in self.ended.drain(..) {
             let is_decided = result.is_ok();
             let Decided { edits, decisions, effects, recalled } =
-                result.unwrap_or_else(|Failure { why, maybe }| Decided {
-                    decisions: smallvec![Decision::Failed { why, maybe }; count],
-                    ..Decided::default()
-                });
+                result.unwrap_or_else(|decisions| Decided { decisions, ..Decided::default() });
             if let Some((regions, edits)) = regions.get().zip(edits) {
                 let own = edits.entries.iter().filter(|(_, entry)| entry.rank().local_ballot().is_some());
                 own.for_each(|(key, entry)| regions.copy(key, entry));

@@ -8,7 +8,7 @@ use super::{
     vnode_of,
 };
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, Job, RequestOptions, levels},
+    coordinator::{Coordinator, CoordinatorError, RequestOptions, levels},
     limits,
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
@@ -66,7 +66,7 @@ impl Coordinator {
     async fn edit_each(&self, requests: &[AtomicRequest]) -> Vec<Result<Output, CoordinatorError>> {
         let mut batch = self.batch(self.known_micros(), requests.len());
         for AtomicRequest { program, options, .. } in requests {
-            batch.add(program.keys[0].key.clone(), Job::Edit(program.clone()), options);
+            batch.add_edit(&Call::new(program.clone()), None, options);
         }
         batch.settle().await;
         (0..requests.len()).map(|number| batch.queried(number).map(|reply| reply.output)).collect()

@@ -274,8 +274,16 @@ impl Evidence {
     }
 
     /// Receipts up to this ballot may be missing.
-    pub(super) fn horizon(&self) -> Option<Tag> {
+    fn horizon(&self) -> Option<Tag> {
         self.promises.iter().filter_map(|(_, promise)| promise.horizon).max()
+    }
+
+    /// Receipts of the edit at `place` may be missing up to this ballot. An owner that has accepted the edit has got them with it, so
+    /// the horizon of one that has restarted does not spread. If the leader has accepted it, the others have sent none.
+    pub(super) fn horizon_of_base(&self, place: usize) -> Option<Tag> {
+        let is_base = |copy: &KeyCopy| copy.is_accepted && Some(copy.version) == self.newest(place);
+        let holder = self.promises.iter().find(|(_, it)| it.copies[place].as_ref().is_some_and(is_base));
+        holder.map_or_else(|| self.horizon(), |(_, it)| it.horizon).min(self.base_ballot(place))
     }
 
     /// The receipts of all promises.

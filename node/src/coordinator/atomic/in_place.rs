@@ -218,15 +218,18 @@ impl Leader {
             edits.push((key.clone(), edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()))));
             replaced.push(bases.get(place).and_then(Option::as_ref));
         }
-        let message = match has_others && !edits.is_empty() {
-            true => Some(self.pack_edits(view, (authority, ballot), (&edits, &replaced), receipt.clone())?),
-            false => None,
+        let links = (has_others && !edits.is_empty()).then(|| self.replicas.peers.links_of(view));
+        let message = match &links {
+            Some(links) => {
+                Some(Self::pack_edits(links, (authority, ballot), (&edits, &replaced), receipt.as_deref())?)
+            }
+            None => None,
         };
         if let Err(failed) = local.acceptor().accept_alone(view, authority, ballot, &edits, receipt, now)? {
             return Some(failed);
         }
-        if let Some(message) = message {
-            self.replicate(view, (vnode, ballot.tag), &message, &edits);
+        if let Some((links, message)) = links.zip(message) {
+            self.replicate(&links, (vnode, ballot.tag), &message, &edits);
         }
         if let Some(regions) = self.regions.get() {
             edits.iter().for_each(|(key, entry)| regions.copy(key, entry));

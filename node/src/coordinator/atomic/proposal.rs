@@ -206,6 +206,9 @@ impl Draft<'_> {
             return Err(Misfit);
         }
         let fate = self.evidence.fate(program, *number);
+        if number.is_repeat && matches!(fate, Some(UNKNOWN | Decision::TooOld(_))) {
+            tracing::debug!(?number, horizons = ?Vec::from_iter(self.evidence.promises.iter().map(|(owner, it)| (owner, it.votes, it.horizon))), "repeat in doubt");
+        }
         let is_recalled = matches!(fate, Some(Decision::Done(_))) && self.evidence.has_led_alone(*number);
         // The receipt of a repeat stops the attempts that are still on their way.
         let needs_receipt = number.is_repeat
@@ -357,8 +360,11 @@ impl Draft<'_> {
             .filter(is_undecided)
             .filter_map(|place| Some((evidence.base_ballot(place)?, Receipt::hash(&evidence.keys[place]))))
             .collect();
-        let (newest, _) = edits.last().filter(|_| !mutant::active("carry_no_receipts"))?;
-        let mut horizon = evidence.horizon().min(Some(*newest));
+        (!edits.is_empty() && !mutant::active("carry_no_receipts")).then_some(())?;
+        let mut horizon = (first..self.keys.len())
+            .filter(is_undecided)
+            .filter_map(|place| evidence.horizon_of_base(place))
+            .max();
         let (mut carried, mut room) = (BTreeSet::new(), ReceiptRoom::default());
         // One owner may have sent an output for which another had no room.
         let (whole, bare): (Vec<_>, Vec<_>) = evidence.receipts().partition(|(_, it)| it.output.is_some());

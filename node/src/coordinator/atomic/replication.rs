@@ -9,15 +9,15 @@
 
 use super::{Leader, patches::Patches};
 use crate::{
-    limits,
-    replica::{Authority, Links, accept_bytes},
+    limits, mutant,
+    replica::{Authority, Links},
     runtime_config::RuntimeConfig,
 };
 use parking_lot::Mutex;
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Resend,
-    batch::{Action, Edits, Op, Packed as _},
+    batch::{EditsMut, Op},
 };
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, NodeId, Receipt, Tag, Value, Vnode};
 use std::{
@@ -44,8 +44,8 @@ impl Replication {
 
     /// Adds `message` to the next batch for `owner`. False if that is out of reach.
     #[inline]
-    fn gather(&self, links: &Links, owner: u16, (vnode, key): (Vnode, &Key), message: &[u8]) -> bool {
-        let op = Op { vnode, fence: 0, key: key.as_bytes(), action: Action::Replicate(message) };
+    fn gather(&self, links: &Links, owner: u16, (vnode, key): (Vnode, &Key), message: &EditsMut) -> bool {
+        let op = Op { vnode, fence: 0, key: key.as_bytes(), action: message.action() };
         let way = links.to(owner).zip(self.parts.get());
         way.is_some_and(|(links, (resend, live))| {
             links.of(vnode).gather(&op, live.request_timeout(), resend).is_ok()
@@ -70,46 +70,52 @@ impl Replication {
 impl Leader {
     /// The message with `edits`, which replace these `bases`. `None` if a batch cannot take it.
     pub(super) fn pack_edits(
-        &self,
-        view: &Arc<ClusterView>,
+        links: &Links,
         (Authority { vnode, previous, .. }, ballot): (Authority, EditBallot),
         (edits, bases): (&[(Key, Entry)], &[Option<&Entry>]),
-        receipt: Option<Arc<Receipt>>,
-    ) -> Option<Vec<u8>> {
-        let links = self.replicas.peers.links_of(view);
-        view.co_owners(vnode)
+        receipt: Option<&Receipt>,
+    ) -> Option<EditsMut> {
+        links
+            .view()
+            .co_owners(vnode)
             .filter_map(|owner| links.to(owner))
             .all(|it| it.of(vnode).takes_touches())
             .then_some(())?;
-        let (mut entries, mut patches, mut patcher) =
-            (Vec::new(), Vec::new(), Patches::new(std::iter::empty(), || true));
+        let (mut message, mut patcher) =
+            (EditsMut::new(ballot, previous), Patches::new(std::iter::empty(), || true));
+        let mut room = limits::BULK_BYTES.checked_sub(receipt.map_or(0, Receipt::bytes))?;
         for (place, (key, edit)) in edits.iter().enumerate() {
             match patcher.of(key, bases.get(place).copied().flatten(), edit) {
-                Some(patch) if patch.bytes() < edit.value_size() => patches.push(patch),
+                Some(mut patch) if patch.bytes() < edit.value_size() => {
+                    room = room.checked_sub(patch.bytes())?;
+                    if mutant::active("empty_patch") {
+                        patch.splices.clear();
+                    }
+                    message.push_patch(&patch);
+                }
                 _ if is_long(edit) => return None,
-                _ => entries.push((key.clone(), edit.clone())),
+                _ => {
+                    room = room.checked_sub(key.as_bytes().len() + edit.value_size())?;
+                    message.push_entry((place > 0).then_some(key), edit);
+                }
             }
         }
-        let accept =
-            Accept { vnode, ballot, entries, patches, receipts: Vec::from_iter(receipt), horizon: None };
-        let bytes = Some(accept_bytes(&accept)).filter(|bytes| *bytes <= limits::BULK_BYTES)?;
-        let mut message = Vec::with_capacity(bytes + 2 * limits::USUAL_ENTRY_BYTES);
-        Edits { accept, previous }.pack(&mut message);
+        receipt.into_iter().for_each(|receipt| message.push_receipt(receipt));
         Some(message)
     }
 
     /// Sends the `message` with `edits` to all other owners. The caller keeps other edits of the vnode out, so they stay in order.
     pub(super) fn replicate(
         &self,
-        view: &Arc<ClusterView>,
+        links: &Links,
         (vnode, ballot): (Vnode, Tag),
-        message: &[u8],
+        message: &EditsMut,
         edits: &[(Key, Entry)],
     ) {
         self.replicas.local.vnodes.lag.advance(vnode, ballot);
-        let links = self.replicas.peers.links_of(view);
+        let view = links.view();
         for owner in view.co_owners(vnode) {
-            if !self.replication.gather(&links, owner, (vnode, &edits[0].0), message) {
+            if !self.replication.gather(links, owner, (vnode, &edits[0].0), message) {
                 self.leave_hints(&view.member(owner).node_id, edits);
             }
         }
@@ -159,15 +165,14 @@ impl Leader {
         let tag = self.next_tag(view, self.replicas.local.now())?;
         let authority = self.replicas.local.acceptor().authority(view, vnode, true, tag.millis())?;
         edits.iter().all(|(_, entry)| !authority.doubts(entry)).then_some(())?;
-        let message = self.pack_edits(
-            view,
+        let links = self.replicas.peers.links_of(view);
+        let message = Self::pack_edits(
+            &links,
             (authority, EditBallot { tag, floor: authority.floor }),
             (edits, &[]),
             None,
         )?;
-        self.replication
-            .gather(&self.replicas.peers.links_of(view), owner, (vnode, &edits[0].0), &message)
-            .then_some(tag)
+        self.replication.gather(&links, owner, (vnode, &edits[0].0), &message).then_some(tag)
     }
 
     fn leave_hints(&self, node: &NodeId, edits: &[(Key, Entry)]) {

@@ -136,12 +136,6 @@ impl Message {
     }
 }
 
-impl From<Setback> for Failure {
-    fn from(why: Setback) -> Self {
-        Self { why, maybe: false }
-    }
-}
-
 impl Round {
     /// A round whose `evidence` is the leader's own promise. `prepare` is the question for the others.
     pub(super) fn new(
@@ -180,6 +174,13 @@ impl Round {
     /// Whether it has failed as a guess that a witness may hold and the leader does not.
     pub(super) fn is_abandoned(&self) -> bool {
         self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
+    }
+
+    /// What its `failure` means for each of `count` operations. One that it has not run is not in doubt, and can be numbered anew.
+    pub(super) fn failures(&self, Failure { why, maybe }: Failure, count: usize) -> Decisions {
+        let has_run =
+            |place: usize| !matches!(self.decided.decisions.get(place), None | Some(Decision::TooOld(_)));
+        (0..count).map(|place| Decision::Failed { why, maybe: maybe && has_run(place) }).collect()
     }
 
     /// The effects of a round that has failed in doubt.
@@ -510,11 +511,7 @@ impl Round {
         if is_refused || (self.is_transaction() && result.is_ok()) {
             self.cleared = Some(self.terms.ballot.tag);
         }
-        // A leader that has just restarted runs no operation from before, but may decide their bases. They can be numbered anew.
-        let decisions = &self.decided.decisions;
-        let has_run_none =
-            !decisions.is_empty() && decisions.iter().all(|it| matches!(it, Decision::TooOld(_)));
-        let maybe = self.has_edited && !is_refused && !has_run_none && self.kind != Kind::Finishing;
+        let maybe = self.has_edited && !is_refused && self.kind != Kind::Finishing;
         Step::End(result.map_err(|why| Failure { why, maybe }).map(|()| mem::take(&mut self.decided)))
     }
 }

@@ -119,7 +119,14 @@ impl Play {
                 Step::Run(_) => "run".into(),
                 Step::Retry => "retry".into(),
                 Step::End(Ok(_)) => "decided".into(),
-                Step::End(Err(Failure { why, maybe })) => format!("{why:?}, maybe: {maybe}"),
+                Step::End(Err(failure)) => {
+                    let [Decision::Failed { why, maybe }, Decision::Failed { maybe: false, .. }] =
+                        self.0.failures(failure, 2)[..]
+                    else {
+                        panic!("an operation that did not fit the round is in doubt")
+                    };
+                    format!("{why:?}, maybe: {maybe}")
+                }
             });
             if is_last {
                 break;

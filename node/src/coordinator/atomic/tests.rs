@@ -344,7 +344,26 @@ fn a_receipt_goes_on_with_its_undecided_edit_and_keeps_its_output_if_all_its_key
         let made = round(&[with_receipt(holding(&edit(20, 60, "7")), keys), forgetful], &[read()]);
         let carried: Vec<_> =
             made.receipts.iter().map(|receipt| (receipt.operation, receipt.output.clone())).collect();
-        assert_eq!((carried, made.horizon), (vec![(1, output)], Some(tag(60))));
+        assert_eq!(carried, [(1, output)]);
+    }
+}
+
+#[test]
+fn the_horizon_of_a_restarted_owner_spreads_only_if_nobody_has_accepted_the_base() {
+    let (accepted, restarted) = (holding(&edit(20, 60, "7")), Promise { horizon: Some(tag(80)), ..empty() });
+    let horizon = |holder| round(&[restarted.clone(), holder], &[read()]).horizon;
+    assert_eq!(horizon(accepted.clone()), None);
+    assert_eq!(horizon(Promise { horizon: Some(tag(55)), ..accepted.clone() }), Some(tag(55)));
+    assert_eq!(horizon(but(accepted, |copy| copy.is_accepted = false)), Some(tag(60)));
+}
+
+#[test]
+fn a_leader_that_reads_may_ask_alone_stores_the_edit_that_it_tells_of() {
+    let promises = [empty(), holding(&edit(20, 60, "7")), holding(&edit(20, 60, "7"))];
+    for (must_hold, edits) in [(None, 0), (Some(0), 1)] {
+        let made =
+            propose(&Evidence { must_hold, ..evidence(&promises) }, &[read()], calm(), |_| None, || true);
+        assert_eq!(made.edits.len(), edits);
     }
 }
 

@@ -112,8 +112,14 @@ impl HotSpots {
     }
 
     /// The next read of `key` asks an owner.
+    #[inline]
     pub(crate) fn invalidate(&self, key: &Key) {
-        if let Some(spot) = self.spot(key.as_bytes()) {
+        self.invalidate_name(key.as_bytes());
+    }
+
+    #[inline]
+    pub(super) fn invalidate_name(&self, key: &[u8]) {
+        if let Some(spot) = self.spot(key) {
             spot.invalidate();
         }
     }

@@ -13,11 +13,11 @@ use crate::{
     },
     metrics::Operation,
     mutant,
-    replica::{Seen, Wanted},
+    replica::{Links, Seen, Wanted},
 };
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
-use shoal_peer::batch::{Answer, Change, Op, Touch, fence};
+use shoal_peer::batch::{Answer, Change, Held, Op, Touch, fence};
 use shoal_proto::types::{
     Consistency, Entry, Key, Refusal, ReplicaAnswer, Tag, UnixMicros, UnixMillis, Value, Vnode,
 };
@@ -189,7 +189,7 @@ impl Coordinator {
     }
 
     /// The same for a deletion, or else for a change to this `expiry`. They have to hear all owners, so only a sole owner takes them.
-    /// A leader that edits the key alone takes a deletion, too.
+    /// A leader that edits the key alone takes them, too.
     #[inline]
     pub(crate) fn try_change(
         &self,
@@ -199,7 +199,7 @@ impl Coordinator {
         now: UnixMicros,
     ) -> Option<Result<ExistedReply, CoordinatorError>> {
         let view = self.cluster.glance();
-        let is_led = || expiry.is_none() && levels::is_led(&view, key.as_bytes(), options);
+        let is_led = || levels::is_led(&view, key.as_bytes(), options);
         let place = (
             &*view,
             view.vnode_of(key.as_bytes()).filter(|vnode| view.owners(*vnode).len() == 1 || is_led())?,
@@ -273,6 +273,50 @@ impl Coordinator {
         }
     }
 
+    /// Whether a change of expiry may travel without its value. A hint needs the value, and so do another region, a new owner and an
+    /// older release. On flash, each owner would load it.
+    pub(super) fn may_touch(&self, links: &Links, vnode: Vnode, key: &[u8]) -> bool {
+        let takes = |owner| {
+            links.to(owner).is_some_and(|it| it.of(vnode).takes_touches() && !it.has_large_write(key))
+        };
+        self.regions().is_none()
+            && !self.replicas.local.store.has_flash()
+            && !links.view().is_changing(vnode)
+            && links.view().co_owners(vnode).all(takes)
+    }
+
+    /// The live version that this owner holds, for a change of its expiry. A plain string comes `with_value`, or else with its hash.
+    #[inline]
+    pub(super) fn own_version(
+        &self,
+        (view, vnode): Place<'_>,
+        key: &[u8],
+        options: &RequestOptions,
+        with_value: bool,
+        now: UnixMillis,
+    ) -> Option<Found> {
+        let (local, mut found) = (&self.replicas.local, None);
+        (options.session.at_least.is_none() && !local.vnodes.is_behind()).then_some(())?;
+        local.read_in_place(view, (vnode, key), now, (Wanted::Value, !with_value), |answer, seen| {
+            if let (Answer::Held(Held { version, votes: true, is_collection, .. }, _), Some(seen)) =
+                (answer, seen)
+            {
+                let is_wanted = with_value && !is_collection && version.ballot().is_none();
+                let value = is_wanted.then(|| seen.to_entry().into_value()).flatten();
+                found = Some(Found {
+                    version: Some(version),
+                    value,
+                    is_collection,
+                    asked: 1,
+                    answered: 1,
+                    is_agreed: true,
+                    ..Found::default()
+                });
+            }
+        });
+        found
+    }
+
     /// Changes the expiry of a plain string.
     fn expire_here(
         &self,
@@ -283,21 +327,13 @@ impl Coordinator {
         options: &RequestOptions,
         now: UnixMicros,
     ) -> Option<Result<Written, CoordinatorError>> {
-        let (local, mut entry) = (&self.replicas.local, None);
-        local.read_in_place(
-            view,
-            (vnode, key.as_bytes()),
-            now.millis(),
-            (Wanted::Value, false),
-            |_, seen| {
-                entry = seen.filter(|it| it.is_string() && it.rank().ballot().is_none()).map(Seen::to_entry);
-            },
-        );
-        let found = Found::default().holding(Some(entry.filter(|_| options.session.at_least.is_none())?));
+        let may_touch = self.may_touch(&self.replicas.peers.links_of(view), vnode, key.as_bytes());
+        let found = self.own_version((view, vnode), key.as_bytes(), options, !may_touch, now.millis())?;
         let Ok(Decision::Touch(touch)) = expire.decide(&found, false, now.millis()) else { return None };
         let stamp = self.tag_at(view, Some(key), None, now).ok()?;
         let is_event = touch.expires_at.or(found.key_expiry()).is_some();
-        let change = Change::Entry(Touch { stamp, ..touch }.apply(found.value?));
+        let touch = Touch { stamp, ..touch };
+        let change = if may_touch { Change::Touch(touch) } else { Change::Entry(touch.apply(found.value?)) };
         let written = self.write_here((view, vnode), key, &change, level, now.millis(), is_event)?;
         // An edit has come in between, which only its leader can change.
         written
@@ -335,7 +371,7 @@ impl Coordinator {
         if is_event {
             self.notify_written(key, change, outcome);
         }
-        let (existed, outcome) = (outcome.was_live, self.conclude_write(key, change, outcome, level));
+        let (existed, outcome) = (outcome.was_live, self.conclude_write(key, change, outcome, level, now));
         Some(Ok(Written { outcome, existed }))
     }
 

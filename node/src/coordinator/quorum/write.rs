@@ -59,6 +59,8 @@ pub(super) struct Write {
     pub(super) outcome: WriteOutcome,
     unheard: Places,
     stored: Places,
+    /// They meet its quorums.
+    is_stored: bool,
     failed: Places,
     /// The failed ones by their reasons.
     full: Places,
@@ -138,6 +140,7 @@ impl Write {
             outcome,
             unheard: quorums.targets(),
             stored: 0,
+            is_stored: quorums.required() == 0,
             failed: 0,
             full: 0,
             sealed: 0,
@@ -191,7 +194,13 @@ impl Write {
             self.outcome.was_live = if is_leader { answer.was_live } else { was_live };
         }
         self.unheard &= !(1 << place);
-        self.stored |= 1 << place;
+        self.note_stored(1 << place);
+    }
+
+    #[inline]
+    fn note_stored(&mut self, owner: Places) {
+        self.stored |= owner;
+        self.is_stored = self.is_stored || self.quorums.are_met(self.stored);
     }
 
     /// Counts any outcome. `may_start` says that there is time to ask a new owner again.
@@ -215,7 +224,7 @@ impl Write {
                     Refusal::Starting if may_start => return self.starting |= owner,
                     // The request's own timer ends it, and says that it waited.
                     Refusal::Late => return,
-                    _ if mutant::active("count_hints") => return self.stored |= owner,
+                    _ if mutant::active("count_hints") => return self.note_stored(owner),
                     _ => {}
                 }
             }
@@ -255,7 +264,7 @@ impl Write {
 
     #[inline]
     pub(super) fn is_stored(&self) -> bool {
-        self.quorums.are_met(self.stored)
+        self.is_stored
     }
 }
 

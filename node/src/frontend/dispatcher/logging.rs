@@ -142,7 +142,7 @@ impl Dispatcher {
         }
     }
 
-    /// The same for a reply.
+    /// Notes the key of a reply if that is big.
     #[inline]
     pub(super) fn weigh_reply(
         &self,

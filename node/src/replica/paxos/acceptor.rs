@@ -4,7 +4,7 @@ use super::{Acceptor, Promises};
 use crate::{
     limits, mutant,
     replica::{batch::admits, flush::last_flush},
-    store::{Found, Loads},
+    store::{Found, Loads, Sight},
 };
 use arc_swap::Guard;
 use parking_lot::MutexGuard;
@@ -66,6 +66,7 @@ impl Acceptor<'_> {
             // The other owners may decide it all the same, as when its leader's next claim has overtaken it.
             if self.local.cluster.glance().has_edits_at_one() {
                 self.local.vnodes.lag.suspect(accept.vnode, now);
+                self.lanes.promises(accept.vnode).note_refused(accept.vnode, accept.ballot.tag);
             }
         })?;
         self.store_round(&view, accept, intent, now)
@@ -292,7 +293,7 @@ impl Acceptor<'_> {
     }
 
     /// Answers [`shoal_peer::message::HasRival`].
-    pub(in crate::replica) fn has_rival(&self, vnode: Vnode, ballot: Tag) -> bool {
+    pub(crate) fn has_rival(&self, vnode: Vnode, ballot: Tag) -> bool {
         self.lanes.promises(vnode).has_rival(vnode, ballot)
     }
 
@@ -310,6 +311,24 @@ impl Acceptor<'_> {
     #[inline]
     pub(crate) fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
         version.local_ballot().is_none() || self.has_accepted(vnode, version)
+    }
+
+    /// Whether `version` is the edit of a round that this owner has lately refused, and thus no edit in place.
+    pub(in crate::replica) fn has_refused(&self, vnode: Vnode, version: &Version) -> bool {
+        version.local_ballot().is_some_and(|ballot| self.lanes.promises(vnode).has_refused(vnode, ballot))
+    }
+
+    /// [Notes a copy](Self::note_copy) of `key`, unless it changes nothing. Each note may leave the repeat of an operation in doubt.
+    pub(in crate::replica) fn note_newer_copy(&self, vnode: Vnode, key: &Key, version: &Version) {
+        let mut is_newer = version.local_ballot().is_some();
+        if is_newer {
+            self.store.see(vnode, key.as_bytes(), self.local.now(), |sight| {
+is_newer = !matches!(sight, Sight::Held(seen) if seen.rank() >= *version && seen.rank().local_ballot() >= version.local_ballot());
+false });
+        }
+        if is_newer {
+            self.note_copy(vnode, version);
+        }
     }
 
     /// Call before storing a version that comes by another way than an `Accept`.

@@ -1,6 +1,6 @@
 //! Answers the messages of rounds that arrive in a batch.
 
-use super::{Acceptor, FenceCheck};
+use super::{Acceptor, FenceCheck, Promises};
 use crate::{limits, store::Loads};
 use shoal_membership::{ClusterView, hooks::buggify};
 use shoal_peer::batch::{Action, AnswersMut, Op, Ops, Phase, Rounds, Verdict};
@@ -63,18 +63,28 @@ impl Acceptor<'_> {
 
     /// Prefetches what rounds with these vnodes and first keys will use, so that they wait for memory once and not once each.
     pub(crate) fn prefetch_rounds<'a>(&self, heads: impl Iterator<Item = (Vnode, &'a [u8])> + Clone) {
-        self.store.prefetch(heads.clone());
-        self.prefetch_vnodes(heads.map(|(vnode, _)| vnode));
+        let vnodes = heads.clone().map(|(vnode, _)| vnode);
+        self.prefetch_vnodes(vnodes.clone());
+        self.store.prefetch(heads);
+        self.visit_promises(vnodes, Promises::prefetch_receipts);
     }
 
     /// Prefetches the promises of these vnodes, and what the store keeps about each.
     pub(crate) fn prefetch_vnodes(&self, vnodes: impl Iterator<Item = Vnode>) {
+        self.visit_promises(vnodes, |promises, vnode| {
+            promises.prefetch(vnode);
+            self.store.prefetch_vnode(vnode);
+            self.local.vnodes.lag.prefetch(vnode);
+        });
+    }
+
+    /// Takes a lane's lock once for consecutive vnodes, because the processor overlaps no fetches across it.
+    fn visit_promises(&self, vnodes: impl Iterator<Item = Vnode>, visit: impl Fn(&Promises, Vnode)) {
         let (lanes, mut vnodes) = (self.lanes, vnodes.peekable());
         while let Some(first) = vnodes.peek().copied() {
             let promises = lanes.promises(first);
             while let Some(vnode) = vnodes.next_if(|it| lanes.of(*it) == lanes.of(first)) {
-                promises.prefetch(vnode);
-                self.store.prefetch_vnode(vnode);
+                visit(&promises, vnode);
             }
         }
     }

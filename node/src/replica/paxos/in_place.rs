@@ -70,7 +70,7 @@ impl Acceptor<'_> {
         let mut promises = self.lanes.promises(vnode);
         promises.transactions.unfinished(vnode).is_none().then_some(())?;
         let (term, floor) = (Some(promises.term(vnode, now)?), floor.max(promises.promised(vnode)?.floor));
-        Some(Authority { vnode, term, floor, previous: promises.last_accepted(vnode) })
+        Some(Authority { vnode, term, floor, previous: *promises.in_place_receipt(vnode) })
     }
 
     /// Whether the value of `key` is the result of an atomic operation.
@@ -121,7 +121,7 @@ impl Acceptor<'_> {
     ) -> Option<Result<(), Decision>> {
         let full = |maybe| Some(Err(Decision::Failed { why: Setback::Full, maybe }));
         let _agreeing = self.lanes.agreeing(vnode);
-        if !Arc::ptr_eq(view, &self.local.cluster.glance()) {
+        if !self.local.cluster.is_newest(view) {
             return None;
         }
         let mut promises = self.raised_promises(vnode);
@@ -148,8 +148,7 @@ impl Acceptor<'_> {
         }
         if let Some(receipt) = receipt {
             let (entries, patches, receipts) = (Vec::new(), Vec::new(), vec![receipt]);
-            self.lanes
-                .keep_receipts(&Accept { vnode, ballot, entries, patches, receipts, horizon: None }, |_| ());
+            self.keep_in_place_receipt(&Accept { vnode, ballot, entries, patches, receipts, horizon: None });
         }
         Some(Ok(()))
     }
@@ -189,14 +188,20 @@ impl Acceptor<'_> {
     fn note_receipts(&self, accept: &Accept, previous: Option<Tag>) {
         let (vnode, ballot) = (accept.vnode, accept.ballot.tag);
         let mut promises = self.lanes.promises(vnode);
-        let (last, has_receipts) = (promises.last_accepted(vnode), !accept.receipts.is_empty());
-        let is_late = has_receipts && last > Some(ballot);
+        let (last, has_receipts) = (*promises.in_place_receipt(vnode), !accept.receipts.is_empty());
+        let is_late = has_receipts && promises.last_accepted(vnode) > Some(ballot);
         promises
             .lose_receipts(vnode, if is_late { Some(ballot) } else { previous.filter(|_| last < previous) });
         promises.transactions.clear(vnode, ballot);
         drop(promises);
         if has_receipts {
-            self.lanes.keep_receipts(accept, |_| ());
+            self.keep_in_place_receipt(accept);
         }
+    }
+
+    fn keep_in_place_receipt(&self, accept: &Accept) {
+        self.lanes.keep_receipts(accept, |promises| {
+            *promises.in_place_receipt(accept.vnode) = Some(accept.ballot.tag)
+        });
     }
 }

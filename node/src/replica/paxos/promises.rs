@@ -10,13 +10,19 @@ use super::{
     transactions::Transactions,
 };
 use crate::mutant;
+use prefetch_index::prefetch_index;
 use shoal_peer::round::Promise;
 use shoal_proto::types::{Accept, EditBallot, OperationNumber, Prepare, Receipt, Tag, UnixMillis, Vnode};
+use smallvec::SmallVec;
 use std::{
     collections::{BTreeSet, VecDeque},
     hint::black_box,
+    slice,
     sync::Arc,
 };
+
+/// How many refused rounds a lane remembers. Their hints follow within moments.
+const REFUSED_ROUNDS: usize = 256;
 
 /// Promises and receipts of a lane's vnodes that have seen an atomic operation.
 #[derive(Debug, Default)]
@@ -24,10 +30,14 @@ pub struct Promises {
     /// By number; it grows as needed.
     vnodes: Vec<Option<Box<VnodePromises>>>,
     log: ReceiptLog,
+    /// The last rounds whose edits this owner has refused.
+    refused: VecDeque<(Vnode, Tag)>,
     pub(super) transactions: Transactions,
 }
 
+/// It takes three cache lines, with `promised`, `term` and `receipts` in one each.
 #[derive(Debug, Default)]
+#[repr(C, align(64))]
 struct VnodePromises {
     promised: Option<EditBallot>,
     /// The last round that this owner has taken part in.
@@ -36,31 +46,42 @@ struct VnodePromises {
     rival_round: Option<Tag>,
     /// The last guess that this owner has accepted. The next one tells whether its leader has accepted it too.
     guess: Option<Tag>,
-    /// Rounds up to this ballot may be guesses that their leader has not accepted.
-    doubted: Option<Tag>,
     /// Edits up to this ballot may have come by another way than an `Accept`.
     copied: Option<Tag>,
     /// Receipts up to this ballot may be missing.
     horizon: Option<Tag>,
     /// The ballot of the last receipt.
     accepted: Option<Tag>,
-    /// Ascending by the ballot that they were accepted under.
-    receipts: VecDeque<Place>,
-    /// The last leader lease that this owner has granted to another.
-    granted: Option<leases::Granted>,
     /// This node's own term as the leader.
     term: Option<Term>,
     /// The lease of each other owner for that term.
-    leases: Vec<super::LeaderLease>,
+    leases: SmallVec<[super::LeaderLease; 2]>,
+    /// The last leader lease that this owner has granted to another.
+    granted: Option<leases::Granted>,
+    /// Rounds up to this ballot may be guesses that their leader has not accepted.
+    doubted: Option<Tag>,
+    /// Ascending by the ballot that they were accepted under.
+    receipts: VecDeque<Place>,
+    /// The ballot of the last receipt of an edit in place. Unlike those of rounds, it need not be on a quorum.
+    in_place_receipt: Option<Tag>,
 }
 
 impl Promises {
-    /// Reads what a round on `vnode` will need, so that it is cached.
+    /// Prefetches what an edit of `vnode` will need.
     #[inline]
     pub(super) fn prefetch(&self, vnode: Vnode) {
-        let state =
-            self.get(vnode).map(|it| (it.promised, it.round, it.accepted, it.receipts.back().copied()));
-        black_box((state, self.transactions.cleared(vnode)));
+        if let Some(state) = self.get(vnode) {
+            prefetch_index(slice::from_ref(&state.promised), 0);
+            prefetch_index(slice::from_ref(&state.term), 0);
+            prefetch_index(slice::from_ref(&state.receipts), 0);
+        }
+        self.transactions.prefetch(vnode);
+    }
+
+    /// Reads where the next receipt of `vnode` will be listed, so that it is cached.
+    #[inline]
+    pub(super) fn prefetch_receipts(&self, vnode: Vnode) {
+        black_box(self.get(vnode).and_then(|it| it.receipts.back().copied()));
     }
 
     /// The largest ballot that this owner has promised.
@@ -115,6 +136,21 @@ impl Promises {
     /// The last round whose receipts this owner has accepted.
     pub(super) fn last_accepted(&self, vnode: Vnode) -> Option<Tag> {
         self.get(vnode)?.accepted
+    }
+
+    /// The last edit in place whose receipt this owner has kept.
+    #[inline]
+    pub(super) fn in_place_receipt(&mut self, vnode: Vnode) -> &mut Option<Tag> {
+        &mut self.of(vnode).in_place_receipt
+    }
+
+    pub(super) fn note_refused(&mut self, vnode: Vnode, ballot: Tag) {
+        self.refused.truncate(REFUSED_ROUNDS - 1);
+        self.refused.push_front((vnode, ballot));
+    }
+
+    pub(super) fn has_refused(&self, vnode: Vnode, ballot: Tag) -> bool {
+        self.refused.contains(&(vnode, ballot))
     }
 
     /// Whether this owner knows that it has accepted none of the operations of `prepare`.

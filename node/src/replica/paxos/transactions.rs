@@ -13,6 +13,7 @@
 //! then holds what any has committed. A witness with an unfinished transaction refuses guesses. An owner without room refuses a
 //! new transaction, but takes one that is being finished.
 
+use prefetch_index::prefetch_index;
 use shoal_peer::round::TransactionState;
 use shoal_proto::types::{Accept, Tag, Vnode};
 use std::{collections::BTreeMap, sync::Arc};
@@ -42,6 +43,11 @@ impl Unfinished {
 }
 
 impl Transactions {
+    #[inline]
+    pub(super) fn prefetch(&self, vnode: Vnode) {
+        prefetch_index(&self.cleared, usize::from(vnode.0));
+    }
+
     pub(super) fn cleared(&self, vnode: Vnode) -> Option<Tag> {
         *self.cleared.get(usize::from(vnode.0))?
     }

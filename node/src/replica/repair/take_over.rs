@@ -79,7 +79,7 @@ impl RepairTarget<'_> {
         if self.local.is_gone(view, key.as_bytes(), rank.tag) {
             return Ok(());
         }
-        self.local.acceptor().note_copy(vnode, &rank);
+        self.local.acceptor().note_newer_copy(vnode, key, &rank);
         if mutant::active("rebuild_ignores_full") {
             let _ = self.store.put(vnode, key, entry.clone(), Cause::Rebuild, now);
         } else {

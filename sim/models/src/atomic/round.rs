@@ -120,7 +120,9 @@ impl World {
             || (base.is_expired && self.rule.has(Sentence::DecideExpiry));
         if needs_deciding && self.rule.has(Sentence::CarryReceipts) {
             next.receipts |= receipts_under(&run, base.ballot);
-            next.horizon = horizon(&run).min(base.ballot);
+            // An owner that has accepted the base has got its receipts with it.
+            let holders = run.answers().filter(|owner| owner.held == base && owner.copied < base.ballot);
+            next.horizon = holders.map(|owner| owner.horizon).min().unwrap_or(horizon(&run)).min(base.ballot);
         }
         if needs_deciding || is_contested || value != base.value {
             let floor = if self.rule.has(Sentence::RaiseToFloor) { run.floor } else { 0 };

@@ -3,13 +3,13 @@
 //! In a batch it has no number and leaves no receipt, so it is never repeated: without an answer it fails with `maybe`. It gets a
 //! number and takes the way of other atomic operations if the leader declines it, has stalled or is about to stop.
 
-use super::{Driver, Found, Job, Payload, Stage};
+use super::{Batch, Driver, Found, Job, Name, Payload, Span, Stage};
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions, quorum::delivery::in_batch},
+    coordinator::{CoordinatorError, Located, RequestOptions, quorum::delivery::in_batch},
     limits, mutant,
     replica::ReplicaError,
 };
-use shoal_commands::program::is_read_only;
+use shoal_commands::program::{Call, is_read_only};
 use shoal_peer::batch::{Action, Answer, Op, Packed as _, Source, fence};
 use shoal_proto::types::{Consistency, Keyspace, Output, Program, UnixMillis};
 use std::{
@@ -37,33 +37,57 @@ impl StoppingLeader {
     }
 }
 
-impl Driver<'_, '_> {
-    /// Asks the leader to run `program`.
+/// An edit on its way to the leader.
+pub(super) struct Forwarded {
+    /// Its program, packed among the bytes of the batch. Most answers do without it.
+    program: Span,
+    has_one_key: bool,
+    /// Its number among the forwarded edits of its vnode.
+    number: u64,
+}
+
+impl Batch<'_> {
+    /// Begins an edit at ONE. The caller may have `located` its first key.
     #[inline]
-    pub(super) fn edit(&mut self, program: Arc<Program>) {
+    pub(crate) fn add_edit(&mut self, call: &Call, located: Option<Located>, options: &RequestOptions) {
+        let key = call.keys[0].key.as_bytes();
+        let vnode = located.map(|it| it.vnode).or_else(|| self.shared.links.view().vnode_of(key));
+        let name = Name::Within(self.shared.append([key]));
+        let mut driver = self.push(name, vnode, Job::Edit, options);
+        if vnode.is_some() && driver.batch.knows_time {
+            driver.edit(call)
+        } else {
+            driver.perform(call.shared())
+        }
+    }
+}
+
+impl Driver<'_, '_> {
+    /// Asks the leader to run `call`.
+    #[inline]
+    pub(super) fn edit(&mut self, call: &Call) {
         let (view, now) = (self.view(), self.batch.now.millis());
         match view.leader(self.request.vnode).filter(|leader| Some(*leader) != view.my_index()) {
             Some(leader) => {
                 self.enter(Stage::Busy);
-                if !self.ask_leader(leader, &program) {
-                    return self.perform(program);
-                }
+                let Some(program) = self.ask_leader(leader, call) else { return self.perform(call.shared()) };
                 let number =
                     self.batch.coordinator.replicas.local.vnodes.lag.forward(self.request.vnode, now);
-                self.request.stage = Stage::Editing(program, number);
+                self.request.stage =
+                    Stage::Editing(Forwarded { program, has_one_key: call.keys.len() == 1, number });
                 self.wake_after(Duration::MAX);
             }
-            None => match self.batch.coordinator.try_perform(&program, None, true, now) {
+            None => match self.batch.coordinator.try_call(call, None, true, now) {
                 Some(Ok(output)) => self.after_edit(output),
                 Some(Err(error)) => self.fail(Consistency::One, error),
-                None => self.perform(program),
+                None => self.perform(call.shared()),
             },
         }
     }
 
-    /// Appends `program` to the next message to `leader`. False if nothing is sent.
+    /// Appends `program` to the next message to `leader`, and returns where its copy lies. `None` if nothing is sent.
     #[inline]
-    fn ask_leader(&mut self, leader: u16, program: &Program) -> bool {
+    fn ask_leader(&mut self, leader: u16, program: &Program) -> Option<Span> {
         let (coordinator, now, vnode) = (self.batch.coordinator, self.batch.now.millis(), self.request.vnode);
         let (asked, left, start) = (self.asked(0, true), self.left(), self.batch.bytes.len());
         program.pack(&mut self.batch.bytes);
@@ -77,16 +101,26 @@ impl Driver<'_, '_> {
                 && !coordinator.stopping_leader.is(leader, now)
                 && link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)).is_ok()
         });
-        self.batch.bytes.truncate(start);
-        is_sent
+        if !is_sent {
+            self.batch.bytes.truncate(start);
+        }
+        is_sent.then_some(Span { start: start as u32, end: self.batch.bytes.len() as u32 })
     }
 
     /// Acts on the leader's answer, or on the lack of one.
     #[inline]
     pub(super) fn on_edit_answer(&mut self, answer: Result<Answer<'_>, ReplicaError>) {
-        let Stage::Editing(program, number) = self.enter(Stage::Busy) else { return };
+        let Stage::Editing(Forwarded { program, has_one_key, number }) = self.enter(Stage::Busy) else {
+            return;
+        };
         let (coordinator, now, vnode) = (self.batch.coordinator, self.batch.now.millis(), self.request.vnode);
-        program.keys.iter().for_each(|named| coordinator.hot.invalidate(&named.key));
+        let program = || -> Arc<Program> {
+            Source::copy(program.of(&self.batch.bytes)).expect("this node has packed it")
+        };
+        match has_one_key {
+            true => coordinator.hot.invalidate_name(self.key()),
+            false => program().keys.iter().for_each(|named| coordinator.hot.invalidate(&named.key)),
+        }
         let last = if let Ok(Answer::Edited(last, _)) = answer { last } else { None };
         coordinator.replicas.local.vnodes.lag.expect(vnode, number, last, now);
         let error = match answer {
@@ -95,11 +129,11 @@ impl Driver<'_, '_> {
                 None => CoordinatorError::Full { maybe: true },
             },
             Ok(_) | Err(ReplicaError::Unreachable | ReplicaError::Overloaded) => {
-                return self.perform(program);
+                return self.perform(program());
             }
-            Err(_) if mutant::active("repeat_lost_edit") => return self.perform(program),
-            Err(ReplicaError::Timeout) => self.timed_out(Consistency::One, (1, 0), !is_read_only(&program)),
-            Err(ReplicaError::Disconnected) if is_read_only(&program) => return self.perform(program),
+            Err(_) if mutant::active("repeat_lost_edit") => return self.perform(program()),
+            Err(ReplicaError::Timeout) => self.timed_out(Consistency::One, (1, 0), !is_read_only(&program())),
+            Err(ReplicaError::Disconnected) if is_read_only(&program()) => return self.perform(program()),
             Err(ReplicaError::Disconnected) => {
                 coordinator.metrics.atomic_unknown.inc();
                 let why = "the link to the leader broke during an edit at ONE; it may have taken effect";
@@ -120,7 +154,7 @@ impl Driver<'_, '_> {
 
     #[inline]
     fn after_edit(&mut self, output: Output) {
-        if matches!(self.request.job, Job::Edit(_)) {
+        if matches!(self.request.job, Job::Edit) {
             self.keep(Payload::Output(output));
             return self.end(Stage::Queried);
         }

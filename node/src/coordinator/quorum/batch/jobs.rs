@@ -19,7 +19,7 @@
 //!
 //! **Cost:** a `DEL` that races a `SET` of its key may take two round trips.
 
-use super::{Driver, Found, Payload, Stage, Written, writes::Writing};
+use super::{Driver, Found, Payload, Request, Stage, Written, writes::Writing};
 use crate::{
     coordinator::{
         CoordinatorError, Elements, Expiry, RequestOptions,
@@ -32,9 +32,10 @@ use crate::{
     mutant,
     replica::item,
 };
+use shoal_commands::program::Call;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::{Change, Touch};
-use shoal_proto::types::{Consistency, Entry, KeyEvent, Program, Tag, Value, WriteAnswer};
+use shoal_proto::types::{Consistency, Entry, Key, KeyEvent, Program, Tag, Value, WriteAnswer};
 use std::sync::Arc;
 
 /// What a request does with its key.
@@ -43,8 +44,8 @@ pub(crate) enum Job {
     Exists,
     /// Runs a command that reads this one key.
     Query(Arc<Program>),
-    /// Runs an atomic operation at ONE, whose first key this is.
-    Edit(Arc<Program>),
+    /// Runs an atomic operation at ONE, whose first key this is. [`Batch::add_edit`](super::Batch::add_edit) begins it.
+    Edit,
     Set(Value, Expiry),
     Delete,
     Expire(Expire),
@@ -110,8 +111,9 @@ impl Driver<'_, '_> {
         self.choose_level();
         match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
+            Job::Expire(expire) if let Some(found) = self.own_base() => self.change_expiry(*expire, found),
             Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
-            Job::Edit(program) => self.edit(program.clone()),
+            Job::Edit => unreachable!("it begins with its call"),
             Job::Set(..) if self.is_traced() => self.find_tag(),
             Job::Set(value, expiry) => {
                 let (place, level) = ((self.view(), self.request.vnode), self.request.level);
@@ -145,7 +147,7 @@ impl Driver<'_, '_> {
         let level = match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => level(Operation::Get),
             Job::Set(..) | Job::Store(_) => level(Operation::Set),
-            Job::Edit(_) => Consistency::One,
+            Job::Edit => Consistency::One,
             Job::Delete => {
                 history.may_degrade = chosen(Operation::Delete).is_none();
                 level(Operation::Delete)
@@ -197,17 +199,23 @@ impl Driver<'_, '_> {
         }
     }
 
-    /// Whether a change of expiry may travel without its value. A hint needs the value, and so do another region, a new owner and an
-    /// older release. On flash, each owner would load it.
     fn may_touch(&self) -> bool {
-        let (coordinator, links, vnode) = (self.batch.coordinator, self.links(), self.request.vnode);
-        let takes = |owner| {
-            links.to(owner).is_some_and(|it| it.of(vnode).takes_touches() && !it.has_large_write(self.key()))
-        };
-        coordinator.regions().is_none()
-            && !coordinator.replicas.local.store.has_flash()
-            && !links.view().is_changing(vnode)
-            && links.view().co_owners(vnode).all(takes)
+        self.batch.coordinator.may_touch(self.links(), self.request.vnode, self.key())
+    }
+
+    /// The version that a change of expiry can build on without a read, because the leader checks it.
+    #[inline]
+    fn own_base(&self) -> Option<Found> {
+        let Request { vnode, options, history, .. } = &*self.request;
+        (history.is_at_one && !self.is_traced() && !self.needs_payload() && self.view().is_owner(*vnode))
+            .then_some(())?;
+        self.batch.coordinator.own_version(
+            (self.view(), *vnode),
+            self.key(),
+            options,
+            false,
+            self.batch.now.millis(),
+        )
     }
 
     /// A copy answers the read of a hot key that this node does not own. One read renews it for all.
@@ -364,7 +372,8 @@ impl Driver<'_, '_> {
         };
         let (is_agreed, keeps_expiry) = (found.is_agreed, touch.expires_at.or(found.key_expiry()).is_none());
         let value = self.with_value(found).value;
-        if let Err(error) = self.new_stamp().map(|stamp| touch.stamp = stamp) {
+        let key = self.owned_key();
+        if let Err(error) = self.new_stamp(&key).map(|stamp| touch.stamp = stamp) {
             return self.fail(self.request.level, error);
         }
         let change = match &value {
@@ -374,16 +383,17 @@ impl Driver<'_, '_> {
         };
         self.request.history.keeps_expiry = keeps_expiry;
         self.request.payload = value.filter(|_| expire.reads).map_or(Payload::None, Payload::Value);
-        self.write(Writing::new(self.owned_key(), change, false));
+        self.write(Writing::new(key, change, false));
     }
 
-    fn new_stamp(&self) -> Result<Tag, CoordinatorError> {
-        self.batch.coordinator.tag_at(self.view(), Some(&self.owned_key()), None, self.batch.now)
+    fn new_stamp(&self, key: &Key) -> Result<Tag, CoordinatorError> {
+        self.batch.coordinator.tag_at(self.view(), Some(key), None, self.batch.now)
     }
 
     fn expire_atomically(&mut self, expire: Expire, found: &Found) {
         if self.request.history.is_at_one {
-            return self.edit(expire.program(self.owned_key(), found.key_expiry(), self.batch.now.millis()));
+            let program = expire.program(self.owned_key(), found.key_expiry(), self.batch.now.millis());
+            return self.edit(&Call::new(program));
         }
 
         let (coordinator, key, deadline) = (self.batch.coordinator, self.owned_key(), self.deadline());
@@ -448,7 +458,7 @@ if !history.is_repeated && (writing.attempt.leader == 0 || level != Consistency:
     }
 
     fn restamp(&mut self, mut writing: Box<Writing>) {
-        writing.change = match (self.new_stamp(), writing.change) {
+        writing.change = match (self.new_stamp(&writing.key), writing.change) {
             (Ok(stamp), Change::Touch(touch)) => Change::Touch(Touch { stamp, ..touch }),
             (Ok(stamp), Change::Entry(entry)) => Change::Entry(entry.touched_at(stamp)),
             (Err(error), _) => return self.fail(self.request.level, error),
@@ -468,13 +478,14 @@ if !history.is_repeated && (writing.attempt.leader == 0 || level != Consistency:
             _ => coordinator.notify_written(key, change, outcome),
         }
         let existed = outcome.was_live || matches!(job, Job::Expire(_));
-        let mut outcome = coordinator.conclude_write(key, change, outcome, self.write_level());
+        let mut outcome =
+            coordinator.conclude_write(key, change, outcome, self.write_level(), self.batch.now.millis());
         outcome.degraded = history.is_degraded;
         self.end(Stage::Written(Written { outcome, existed }));
     }
 }
 
-impl super::Request {
+impl Request {
     /// Notes the answer of an owner to any of its attempts at a write.
     #[inline]
     pub(super) fn note_written(&mut self, answer: &WriteAnswer) {

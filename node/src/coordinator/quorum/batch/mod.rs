@@ -37,13 +37,14 @@ use crate::{
     replica::{Links, ReplicaError},
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use prefetch_index::prefetch_index;
 use shoal_membership::{
     ClusterView,
     hooks::{crash_point, sometimes},
 };
 use shoal_peer::{Awaited, batch::fence};
-use shoal_proto::types::{Consistency, Key, Output, Program, UnixMicros, Value, Vnode};
-use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use shoal_proto::types::{Consistency, Key, Output, UnixMicros, Value, Vnode};
+use std::{future::poll_fn, slice, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use writes::Writing;
 
@@ -127,8 +128,8 @@ enum Name {
 enum Stage {
     Reading(Read),
     Writing(Box<Writing>),
-    /// It waits for the leader that runs this program. The number is that among the forwarded edits of its vnode.
-    Editing(Arc<Program>, u64),
+    /// It waits for the leader that runs its edit.
+    Editing(edits::Forwarded),
     /// It tries again at its timer: this write, or else its read.
     Paused(Option<Box<Writing>>),
     /// It waits for a task.
@@ -218,19 +219,33 @@ impl<'a> Batch<'a> {
     #[inline]
     pub(crate) fn add(&mut self, key: Key, job: Job, options: &RequestOptions) {
         let vnode = self.shared.links.view().vnode_of(key.as_bytes());
-        self.push(Name::Owned(key), vnode, job, options);
+        let is_ready = vnode.is_some() && self.shared.knows_time;
+        self.push(Name::Owned(key), vnode, job, options).start(is_ready);
     }
 
     /// The same for a read of a valid key that lies elsewhere.
     #[inline]
     pub(crate) fn add_read(&mut self, (key, at): (&[u8], Located), job: Job, options: &RequestOptions) {
         let name = Name::Within(self.shared.append([key]));
-        self.push(name, Some(at.vnode), job, options);
+        let is_ready = self.shared.knows_time;
+        self.push(name, Some(at.vnode), job, options).start(is_ready);
+    }
+
+    /// Begins a request whose key the caller has located.
+    #[inline]
+    pub(crate) fn add_located(&mut self, (key, at): (Key, Located), job: Job, options: &RequestOptions) {
+        let is_ready = self.shared.knows_time;
+        self.push(Name::Owned(key), Some(at.vnode), job, options).start(is_ready);
     }
 
     #[inline]
-    fn push(&mut self, key: Name, vnode: Option<Vnode>, job: Job, options: &RequestOptions) {
-        self.shared.reads_to_write |= job.builds_on_read();
+    fn push(
+        &mut self,
+        key: Name,
+        vnode: Option<Vnode>,
+        job: Job,
+        options: &RequestOptions,
+    ) -> Driver<'_, 'a> {
         self.requests.push(Request {
             key,
             vnode: vnode.unwrap_or(Vnode(0)),
@@ -252,8 +267,7 @@ impl<'a> Batch<'a> {
         });
         self.shared.waiting += 1;
         self.shared.unearned += 1;
-        let is_ready = vnode.is_some() && self.shared.knows_time;
-        self.driver(self.requests.len() - 1).start(is_ready);
+        self.driver(self.requests.len() - 1)
     }
 
     /// How many requests it has.
@@ -346,6 +360,7 @@ impl<'a> Batch<'a> {
             then(&mut self.driver(number));
         }
         while let Some(landed) = self.shared.awaited.try_next() {
+            self.prefetch_requests(landed.labels());
             for (asked, place, answer) in landed.answers() {
                 let mut driver = self.driver(asked.request.into());
                 match driver.request.stage {
@@ -364,6 +379,25 @@ impl<'a> Batch<'a> {
         }
         if let Some(point) = self.shared.crash_point.take() {
             crash_point(point, self.shared.links.view().me().as_str()).await;
+        }
+    }
+
+    /// Fetches what the answers to these questions will change. Other connections have run since they were asked.
+    #[inline]
+    fn prefetch_requests(&self, answered: impl Iterator<Item = Asked>) {
+        for request in answered.map(|asked| &self.requests[usize::from(asked.request)]) {
+            prefetch_index(slice::from_ref(&request.attempt), 0);
+            prefetch_index(slice::from_ref(&request.payload), 0);
+            match &request.stage {
+                Stage::Editing(_) => {
+                    self.shared.coordinator.replicas.local.vnodes.lag.prefetch(request.vnode)
+                }
+                Stage::Writing(writing) => {
+                    prefetch_index(slice::from_ref(&writing.attempt), 0);
+                    prefetch_index(slice::from_ref(&writing.change), 0);
+                }
+                _ => {}
+            }
         }
     }
 

@@ -65,6 +65,7 @@ impl Driver<'_, '_> {
         {
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
         }
+        self.batch.reads_to_write |= job.builds_on_read();
         self.request.payload = Payload::None;
         self.enter(Stage::Reading(Read::new(terms, mode)));
         self.proceed_read();

@@ -115,7 +115,7 @@ impl Job {
             Self::Get(_) | Self::Entry => Kind::Get,
             Self::Exists | Self::Version => Kind::Exists,
             Self::Query(_) => Kind::Query,
-            Self::Edit(_) => Kind::Edit,
+            Self::Edit => Kind::Edit,
             Self::Set(..) | Self::Store(_) => Kind::Set,
             Self::Delete => Kind::Delete,
             Self::Expire(expire) if expire.reads => Kind::GetAndExpire,

@@ -6,9 +6,9 @@
 use super::{Connection, input::Input, order::Order, replies::Outbox};
 use crate::{
     auth::{Identity, Scope},
-    coordinator::{Elements, Job, OwnReads, RequestOptions},
+    coordinator::{Elements, Job, Located, OwnReads, RequestOptions},
     frontend::{
-        Dispatcher, Reply,
+        Command, Dispatcher, Reply,
         order::Written,
         resp::{
             command::{Prepared, announces},
@@ -70,7 +70,7 @@ impl<'a> Connection<'a> {
     pub(super) fn prefetch(&mut self) {
         let Self { frontend, session, input: Input { bytes: input, parser, prefetched, .. }, .. } = self;
         prefetched.keys.clear();
-        prefetched.ends_at = 0;
+        (prefetched.ends_at, prefetched.has_vnodes) = (0, false);
         if self.waiting.is_some() || parser.is_within() {
             return;
         }
@@ -241,7 +241,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Writes at once if this node's acknowledgement is enough, or else begins a quorum batch. Behind other commands it leaves
-    /// its plan waiting.
+    /// its plan waiting, unless it may overtake them.
     #[inline]
     fn store(&mut self, short: &Short, write: Write, fast: &FastPath<'a>) -> Option<()> {
         let Self { frontend, session, pipeline, order: Order { written, .. }, .. } = self;
@@ -249,6 +249,7 @@ impl<'a> Connection<'a> {
         let is_permitted =
             |it: &&Identity| it.scope() >= Scope::Write && it.may_run_on(short.row, &input[short.word(1)]);
         let identity = session.identity.as_ref().filter(is_permitted)?;
+        let key_at = input.len() - short.word(1).start;
         let command = short.take_write(write, input, session.keyspace);
         let options = fast.dispatcher.options_of(Some(identity), [&command], session.options());
         if !identity.is_unchecked()
@@ -265,7 +266,21 @@ impl<'a> Connection<'a> {
             (plan.terms.protocol, plan.terms.may_overtake) = (protocol, may_overtake);
             plan
         };
-        if !pipeline.is_empty() || written.holds_back(&command) {
+        let is_free = may_overtake && *written < Written::LargeValues;
+        let mut locate = || {
+            self.input
+                .prefetched
+                .take(session.keyspace, key_at)
+                .or_else(|| fast.reads.locate(command.key()?.as_bytes()))
+        };
+        if is_free
+            && pipeline.admits_write(&command)
+            && let Some(located) = locate()
+        {
+            self.overtake((short.row.head, &options), (command, located), fast);
+            return Some(());
+        }
+        if !pipeline.is_empty() || (!is_free && written.holds_back(&command)) {
             self.waiting = Some(Prepared::Plan(plan(command)));
             return Some(());
         }
@@ -286,6 +301,32 @@ impl<'a> Connection<'a> {
         Some(())
     }
 
+    /// Begins a write that needs only its leader, beside the open batch.
+    #[inline]
+    fn overtake(
+        &mut self,
+        (name, options): (&'static str, &RequestOptions),
+        (command, located): (Command, Located),
+        fast: &FastPath<'a>,
+    ) {
+        let (dispatcher, protocol, time) =
+            (fast.dispatcher, self.session.protocol, (fast.now, self.pipeline.arrival.known_time));
+        dispatcher.begin(&command, options, self.pipeline.tally());
+        self.order.written.note(&command);
+        let is_answered = fast.reads.leads(located)
+            && self.pipeline.show(&mut self.outbox.output, |output, tally| {
+                let stored = dispatcher.try_begun(&command, options, time, tally);
+                stored
+                    .map(|it| {
+                        it.map_or_else(Answer::Error, Answer::of).write(&mut Writer::new(output, protocol))
+                    })
+                    .is_some()
+            });
+        if !is_answered {
+            self.pipeline.write(dispatcher, (name, protocol, options), (command, located));
+        }
+    }
+
     /// Runs an edit in place, or adds one at ONE to the quorum batch. Says how many requests it has begun.
     fn edit(&mut self, found: &Short, most: usize, fast: &mut FastPath<'a>) -> Option<usize> {
         let identity =
@@ -299,12 +340,13 @@ impl<'a> Connection<'a> {
             && self.pipeline.is_empty()
             && keyspace == Keyspace::FIRST;
         if is_next && fast.dispatcher.coordinator.has_sole_owners() {
-            fast.dispatcher.coordinator.prefetch_edits(prefetched.keys.drain(..).map(|(_, located)| located));
+            prefetched.prefetch_vnodes(&fast.dispatcher.coordinator);
             return self.edit_in_place(found, most, is_at_one, fast);
         }
         let located = is_at_one.then(|| {
             prefetched.take(keyspace, input.len() - name.start).or_else(|| fast.reads.locate(key))
         })??;
+        prefetched.prefetch_vnodes(&fast.dispatcher.coordinator);
         if is_next && fast.reads.leads(located) {
             return self.edit_in_place(found, most, true, fast);
         }
@@ -312,12 +354,10 @@ impl<'a> Connection<'a> {
         let rest = &input[found.end..];
         let has_sequel = quick::keys(rest).next().is_some_and(|next| rest[next] == input[name.clone()]);
         (may_overtake && !has_sequel && self.pipeline.admits_edit(key)).then_some(())?;
-        let program = found.take_query(input, keyspace);
-        self.pipeline.edit(
-            fast.dispatcher,
-            (found.row.head, self.session.protocol, &options),
-            (program, located),
-        );
+        let terms = (found.row.head, self.session.protocol, &options);
+        found.take_call((input, keyspace), self.call.get_or_insert_default(), |call| {
+            self.pipeline.edit(fast.dispatcher, terms, (call, located))
+        });
         Some(1)
     }
 

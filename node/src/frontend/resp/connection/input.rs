@@ -1,6 +1,10 @@
 //! The bytes that a connection has read and not yet run.
 
-use crate::{coordinator::Located, frontend::resp::wire::parser::Parser, limits};
+use crate::{
+    coordinator::{Coordinator, Located},
+    frontend::resp::wire::parser::Parser,
+    limits,
+};
 use bytes::BytesMut;
 use shoal_proto::types::Keyspace;
 use std::{collections::VecDeque, iter};
@@ -56,9 +60,19 @@ pub(super) struct Prefetched {
     pub(super) keys: VecDeque<(usize, Located)>,
     /// The input has further keys once it is shorter than this. That happens under overload, when requests pile up.
     pub(super) ends_at: usize,
+    /// The vnodes of these keys are prefetched too.
+    pub(super) has_vnodes: bool,
 }
 
 impl Prefetched {
+    /// Prefetches what edits of these keys need. Reads do without, so the first edit asks for it.
+    #[inline]
+    pub(super) fn prefetch_vnodes(&mut self, coordinator: &Coordinator) {
+        if !std::mem::replace(&mut self.has_vnodes, true) {
+            coordinator.prefetch_edits(self.keys.iter().map(|(_, located)| *located));
+        }
+    }
+
     /// Whether several requests have come together.
     pub(super) fn is_pipeline(&self) -> bool {
         self.keys.capacity() > 0

@@ -1,5 +1,5 @@
 //! Plain reads and writes that follow each other, or the keys of one `MGET`. They share a [`Batch`] of the
-//! coordinator, and their replies are encoded straight from it. The replies to reads among them that this node answers alone wait
+//! coordinator, and their replies are encoded straight from it. The replies to those that this node answers alone wait
 //! encoded.
 
 use super::{
@@ -30,10 +30,10 @@ use crate::{
     metrics::{Operation, Tally},
 };
 use futures::FutureExt as _;
-use shoal_commands::WRONG_TYPE;
-use shoal_proto::types::{Consistency, Key, Program};
+use shoal_commands::{WRONG_TYPE, program::Call};
+use shoal_proto::types::{Consistency, Key};
 use smallvec::SmallVec;
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
 /// Commands that are answered together.
 pub(super) struct QuorumBatch<'a> {
@@ -52,7 +52,7 @@ struct Added {
     was_open: bool,
 }
 
-/// The replies to reads that lie between those of the batch.
+/// The replies that this node has given alone, between those of the batch.
 #[derive(Default)]
 struct Hits {
     replies: Output,
@@ -76,7 +76,7 @@ impl<'a> Pipeline<'a> {
         self.quorum_batch.as_ref().is_some_and(|batch| batch.has_room())
     }
 
-    /// Lets `show` try to encode the reply to a read: into `output` if nothing is under way, or else among the hits of the batch.
+    /// Lets `show` try to encode a reply: into `output` if nothing is under way, or else among the hits of the batch.
     #[inline]
     pub(in crate::frontend::resp) fn show(
         &mut self,
@@ -122,16 +122,54 @@ impl<'a> Pipeline<'a> {
         &mut self,
         dispatcher: &'a Dispatcher,
         (name, protocol, options): (&'static str, Protocol, &RequestOptions),
-        (program, located): (Program, Located),
+        (call, located): (&Call, Located),
     ) {
-        let (key, program) = (program.keys[0].key.clone(), Arc::new(program));
-        dispatcher.begin_edit(key.as_bytes(), &mut self.tally);
-        self.admitted += 1;
-        self.bytes += program.bytes();
-        let add = |requests: &mut Batch<'a>| {
-            requests.add_read((key.as_bytes(), located), Job::Edit(program), options)
+        let key = call.keys[0].key.as_bytes();
+        dispatcher.begin_edit(key, &mut self.tally);
+        self.add_at_one(dispatcher, (name, protocol), (KeyHash::of(key), call.bytes()), |requests| {
+            requests.add_edit(call, Some(located), options)
+        });
+    }
+
+    /// Whether a plain write that needs only its leader may join the open batch.
+    #[inline]
+    pub(in crate::frontend::resp) fn admits_write(&self, command: &Command) -> bool {
+        let is_free = |key: &Key| match command {
+            Command::Expire(..) => self.keys.admits_write(key.as_bytes()),
+            _ => self.keys.admits_store(key.as_bytes()),
         };
-        if self.add(dispatcher, (name, protocol), KeyHash::of(key.as_bytes()), add) {
+        self.has_open_batch()
+            && self.has_room(1)
+            && self.overlap.admits_overtaking()
+            && command.key().is_some_and(is_free)
+    }
+
+    /// Adds such a write, which has begun.
+    #[inline]
+    pub(in crate::frontend::resp) fn write(
+        &mut self,
+        dispatcher: &'a Dispatcher,
+        (name, protocol, options): (&'static str, Protocol, &RequestOptions),
+        (command, located): (Command, Located),
+    ) {
+        let bytes = command.payload_bytes();
+        let Ok((key, job)) = dispatcher.job_of(command) else { unreachable!("a plain write is a job") };
+        self.add_at_one(dispatcher, (name, protocol), (KeyHash::of(key.as_bytes()), bytes), |requests| {
+            requests.add_located((key, located), job, options)
+        });
+    }
+
+    #[inline]
+    fn add_at_one(
+        &mut self,
+        dispatcher: &'a Dispatcher,
+        named: (&'static str, Protocol),
+        (key, bytes): (KeyHash, usize),
+        add: impl FnOnce(&mut Batch<'a>),
+    ) {
+        self.admitted += 1;
+        self.bytes += bytes;
+        if self.add(dispatcher, named, key, add) {
             self.overlap = Overlap::AtOne;
         }
     }

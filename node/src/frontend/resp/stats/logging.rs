@@ -60,7 +60,7 @@ impl RespFrontend {
         }
     }
 
-    /// The same for a reply of so many bytes that is encoded already.
+    /// Logs an encoded reply of so many bytes, if that is big.
     #[inline]
     pub(in crate::frontend::resp) fn log_reply_bytes(
         &self,

@@ -18,6 +18,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use shoal_commands::{
     dump::WITH_EXPIRY,
     options::SetOptions,
+    program::Call,
     table::{
         self, Command, Plain, Route,
         flags::{BATCHABLE, BLOCKING, COMPUTES, FIELD, PATTERNS, WRITE},
@@ -171,6 +172,19 @@ impl Short {
         let arguments = Vec::from_iter((0..self.count).map(|index| request.slice(self.word(index))));
         let key = NamedKey { name: arguments[1].clone(), key: self.key(&request, keyspace) };
         Program { keys: vec![key], arguments }
+    }
+
+    /// Takes an edit off the front of `buffer`, and lends it to `work` in the memory of `call`.
+    #[inline]
+    pub(in crate::frontend::resp) fn take_call(
+        &self,
+        (buffer, keyspace): (&mut BytesMut, Keyspace),
+        call: &mut Call,
+        work: impl FnOnce(&Call),
+    ) {
+        let request = buffer.split_to(self.end).freeze();
+        let key = NamedKey { name: request.slice(self.word(1)), key: self.key(&request, keyspace) };
+        call.reused(self.row, key, (2..self.count).map(|index| request.slice(self.word(index))), work);
     }
 
     #[inline]

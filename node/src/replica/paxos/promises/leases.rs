@@ -88,7 +88,7 @@ impl Promises {
 
     /// Replaces the `leases` of that term.
     pub(in crate::replica::paxos) fn hold(&mut self, vnode: Vnode, leases: Vec<LeaderLease>) {
-        self.of(vnode).leases = leases;
+        self.of(vnode).leases = leases.into();
     }
 
     /// Its term whether or not that holds.
