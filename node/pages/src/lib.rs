@@ -2,7 +2,7 @@
 //!
 //! This crate is a part of `shoal-node`, and promises no API.
 //!
-//! Beyond the first 4 MiB, pages are cut from the system's huge pages where it has any. That spares a read most misses in the
+//! Pages are cut from the system's huge pages where it has any. That spares a read most misses in the
 //! processor's table of addresses. All stores of a process share one pool, so only one huge page is partly used.
 //!
 //! **Rejected:** the global allocator. mimalloc adds 3 % to blocks of this size, and 7 to 25 % to whole large values.

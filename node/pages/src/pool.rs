@@ -10,8 +10,6 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-/// The first bytes lie on ordinary pages, which take no memory until they are written.
-const SMALL_BYTES: usize = 2 * HUGE_PAGE;
 /// The pool grows ahead of need when it has only so many pages left.
 const LOW_PAGES: usize = 16;
 /// Unused pages that stay in memory: room for the largest value.
@@ -35,7 +33,6 @@ struct Unused {
     released: Vec<Memory>,
     /// Addresses that are not cut into pages yet.
     reserved: &'static mut [[u8; HUGE_PAGE]],
-    cut_bytes: usize,
 }
 
 impl Pool {
@@ -45,7 +42,6 @@ impl Pool {
             waiting: BTreeMap::new(),
             released: Vec::new(),
             reserved: &mut [],
-            cut_bytes: 0,
         };
         Self { unused: Mutex::new(unused), is_low: AtomicBool::new(false) }
     }
@@ -101,10 +97,6 @@ impl Pool {
             unused.reserved = system::reserve();
         }
         let huge = unused.reserved.split_off_first_mut().expect("a reservation is not empty");
-        unused.cut_bytes += HUGE_PAGE;
-        if unused.cut_bytes <= SMALL_BYTES {
-            return unused.released.extend(pages_of(huge));
-        }
         drop(unused);
         system::populate(huge);
         self.lock().resident.extend(pages_of(huge));
@@ -163,6 +155,11 @@ mod tests {
         page.starts_with(&number.to_le_bytes()) && page.ends_with(&number.to_le_bytes())
     }
 
+    /// The bytes of its first reservation that it has cut into pages.
+    fn cut(pool: &Pool) -> usize {
+        (system::RESERVED_BYTES - size_of_val(pool.lock().reserved)) % system::RESERVED_BYTES
+    }
+
     #[test]
     fn pages_do_not_overlap() {
         let pages = numbered(&Pool::new(), system::RESERVED_BYTES / PAGE + 1);
@@ -181,7 +178,7 @@ mod tests {
         });
         assert_eq!(resident, [KEPT_PAGES + 128, KEPT_PAGES, KEPT_PAGES]);
         numbered(&pool, count / 2);
-        assert_eq!(pool.lock().cut_bytes, count * PAGE);
+        assert_eq!(cut(&pool), count * PAGE);
         assert!(used.iter().all(|(number, page)| has_number(page, *number)));
     }
 
@@ -205,7 +202,7 @@ mod tests {
         let cut_bytes = [0, HUGE_PAGE / PAGE - LOW_PAGES - 1, 1, 1].map(|count| {
             numbered(&pool, count);
             pool.prepare();
-            pool.lock().cut_bytes
+            cut(&pool)
         });
         assert_eq!(cut_bytes, [0, HUGE_PAGE, 2 * HUGE_PAGE, 2 * HUGE_PAGE]);
     }

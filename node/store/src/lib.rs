@@ -54,7 +54,7 @@
 //!
 //! Index, arena and sketch grow in small parts. A write evicts at most 128 values at once, as long as all shards together stay
 //! within 3 % above the limit; later writes evict the rest. Where the system's pages have 64 KiB, four neighbouring pages go back
-//! together. Huge pages back all but the first 4 MiB, where Linux allows them.
+//! together. Huge pages back them, where Linux allows them.
 
 mod agreement;
 mod arena;
