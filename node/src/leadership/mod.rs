@@ -29,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const RENEWAL: Duration = Duration::from_millis(50);
 /// How long a node leaves a vnode to a rival. Each claim would hold up the rival's rounds.
 const YIELD: Duration = Duration::from_millis(500);
+/// How long after its claim a comparison may begin. A round that the claim has interrupted is repeated by then.
+const SETTLE: Duration = Duration::from_millis(100);
 /// A leader that has had no lease for so long has probably missed writes, and compares again.
 const LAPSE: Duration = Duration::from_secs(1);
 /// How often all claims are sent again although nothing is known to have changed.
@@ -238,6 +240,11 @@ impl Leadership {
         for (&vnode, candidacy) in self.candidacies.iter_mut().filter(is_due) {
             if self.comparisons == COMPARISONS {
                 return;
+            }
+            let left = candidacy.ballot.millis().saturating_add(SETTLE).saturating_since(now);
+            if !left.is_zero() {
+                self.review = self.review.min(Instant::now() + left);
+                continue;
             }
             let Some(sources) =
                 candidacy.sources(now, |it| self.replicas.lives(view, it), |it| view.is_ready(it))

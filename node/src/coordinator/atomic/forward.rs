@@ -19,6 +19,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const ATTEMPT_PART: u32 = 4;
 /// The longest pause between two attempts is two to this power in milliseconds.
 const BACKOFF_STEPS: u32 = 6;
+/// How often a repeat that is in doubt is tried again, and after which pause. Its round may have lacked an owner that knows.
+const DOUBTS: (u32, Duration) = (8, Duration::from_millis(30));
 /// The pause before the attempts begin anew.
 const ANEW_AFTER: Duration = Duration::from_millis(50);
 
@@ -49,6 +51,8 @@ enum Next {
     End(Result<Decision, CoordinatorError>),
     SameLeader,
     OtherLeader,
+    /// The owners that have answered cannot tell whether it has taken effect.
+    InDoubt,
 }
 
 /// The owners of a vnode in the order in which they lead: the same on all nodes that agree on who lives and who is slow.
@@ -137,6 +141,7 @@ impl Forwarding<'_> {
     ) -> Result<Decision, CoordinatorError> {
         let Self { coordinator: Coordinator { replicas, metrics, .. }, deadline, .. } = *self;
         let (began, mut passed_over, mut tries, mut paused) = (self.began, Owners::new(), 0, 0_u8);
+        let mut doubts = 0;
         loop {
             let view = self.coordinator.cluster.view();
             let plan = Plan::new(&view, &self.program.keys[0].key, Consistency::Quorum)?;
@@ -162,6 +167,11 @@ impl Forwarding<'_> {
             let pause = match self.judge(outcome, gives_up) {
                 Next::End(result) => return result,
                 Next::SameLeader => self.pause(tries),
+                Next::InDoubt if doubts == DOUBTS.0 || gives_up() => return Err(self.unknown()),
+                Next::InDoubt => {
+                    doubts += 1;
+                    DOUBTS.1
+                }
                 Next::OtherLeader => {
                     passed_over.push(leader);
                     Duration::ZERO
@@ -235,7 +245,7 @@ impl Forwarding<'_> {
             Ok(ReplicaAnswer::Decision(Decision::TooOld(_))) if self.is_clients => {
                 CoordinatorError::TooLate { maybe: self.number.is_repeat }
             }
-            Ok(ReplicaAnswer::Decision(Decision::TooOld(_))) => self.unknown(),
+            Ok(ReplicaAnswer::Decision(Decision::TooOld(_))) => return Next::InDoubt,
             Ok(ReplicaAnswer::Decision(Decision::Failed { why, maybe })) => {
                 self.number.is_repeat |= maybe;
                 match why {
@@ -246,7 +256,8 @@ impl Forwarding<'_> {
                         CoordinatorError::Invalid("another operation has used this operation number".into())
                     }
                     Setback::TooLarge if !self.may_have_happened() => super::TOO_LARGE,
-                    Setback::TooLarge | Setback::Unknown => self.unknown(),
+                    Setback::TooLarge => self.unknown(),
+                    Setback::Unknown => return Next::InDoubt,
                 }
             }
             Ok(ReplicaAnswer::Decision(decision)) if needs_other_leader(&decision) => {

@@ -26,7 +26,7 @@ use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
 use shoal_peer::round::RoundResult;
-use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Trust, UnixMillis, Vnode};
 use std::{
     mem,
     sync::{Arc, OnceLock, Weak},
@@ -130,6 +130,9 @@ impl Leads for Leader {
             // Its rounds would wait for the transfer, and outbid those of the next owner.
             return decline(done);
         }
+        if self.leaves_to_others(vnode) {
+            return decline(done);
+        }
         let bytes = program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         let operation = Operation { program: Call::new(program), number };
         let edit =
@@ -196,6 +199,18 @@ impl Leader {
     #[inline]
     pub(super) fn lane(&self, vnode: Vnode) -> &Lane {
         &self.lanes[self.replicas.local.lanes().of(vnode)]
+    }
+
+    /// Whether this node is rebuilding `vnode` beside an owner that may still edit it at ONE. Their rounds would interrupt each
+    /// other, and the rebuild would then leave the repeats in doubt.
+    fn leaves_to_others(&self, vnode: Vnode) -> bool {
+        let local = &self.replicas.local;
+        if local.vnodes.trust(vnode) == Trust::Ready {
+            return false;
+        }
+        let view = local.cluster.glance();
+        view.has_edits_at_one()
+            && view.co_owners(vnode).any(|it| view.is_ready(it) && self.replicas.lives(&view, it))
     }
 
     /// Gives the driver of `vnode` news that it waits for.

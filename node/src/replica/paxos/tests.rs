@@ -9,7 +9,7 @@ use crate::{
 };
 use shoal_membership::env::{ManualClock, MemorySnapshot};
 use shoal_peer::{
-    batch::{Guess, Verdict, fence},
+    batch::{Edits, Guess, Verdict, fence},
     round::{AcceptKind, Intent, Promise, TransactionState},
 };
 use shoal_proto::types::{
@@ -101,6 +101,34 @@ fn a_refused_guess_is_never_accepted_later() {
     assert_eq!(guess(10), Verdict::Refused);
     owner.write("a", &base);
     assert_eq!([guess(10), guess(11)], [Verdict::Refused, Verdict::Accepted]);
+}
+
+#[test]
+fn a_copy_that_changes_nothing_leaves_the_horizon() {
+    let owner = Owner::new();
+    owner.accept(&transaction(10, 1), STORE).unwrap();
+    for (copied, horizon) in [(9, None), (10, None), (11, Some(tag(11)))] {
+        owner.0.acceptor().note_newer_copy(VNODE, &key("a"), &edit(copied, 1).rank());
+        assert_eq!(owner.promise(20).horizon, horizon);
+    }
+}
+
+#[test]
+fn a_round_does_not_hide_that_the_receipt_of_an_edit_in_place_is_missing() {
+    let owner = Owner::new();
+    let with_receipt = |ballot: u64| {
+        let receipt =
+            Receipt { operation: ballot.into(), fingerprint: 0, keys: Default::default(), output: None };
+        Accept { receipts: vec![Arc::new(receipt)], ..transaction(ballot, 1) }
+    };
+    let horizon_after = |ballot, previous: Option<u64>| {
+        let edits = Edits { accept: with_receipt(ballot), previous: previous.map(tag) };
+        assert!(owner.0.acceptor().store_edits(&owner.0.cluster.view(), &edits, NOW));
+        owner.promise(ballot).horizon
+    };
+    assert_eq!([horizon_after(10, None), horizon_after(11, Some(10))], [None, None]);
+    owner.accept(&with_receipt(13), STORE).unwrap();
+    assert_eq!(horizon_after(14, Some(12)), Some(tag(12)));
 }
 
 #[test]
