@@ -108,6 +108,8 @@ pub const ATOMIC_BATCH: usize = 256;
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
 /// About the least that a patch takes. No smaller value is compared with its base.
 pub(crate) const PATCH_BYTES: usize = 64;
+/// The result of an edit in place travels whole up to this size: owners store that quicker than they apply a patch.
+pub(crate) const UNPATCHED_IN_PLACE_BYTES: usize = 512;
 /// A string up to this size travels whole, and so does a renamed value. A patch would cost its owners more than it saves.
 pub const UNPATCHED_BYTES: usize = 1024;
 /// Values that a command on several hash slots fetches, together.

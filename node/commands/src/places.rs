@@ -6,6 +6,13 @@ use std::collections::BTreeMap;
 /// Up to so many keys, comparing them all is quicker than an index.
 pub(crate) const FEW: usize = 24;
 
+/// A bit for each of the first [`FEW`] keys that repeats an earlier one.
+#[inline]
+pub(crate) fn repeats(keys: &[NamedKey]) -> u32 {
+    let is_repeat = |place: &usize| keys[..*place].iter().any(|other| other.key == keys[*place].key);
+    (1..keys.len().min(FEW)).filter(is_repeat).fold(0, |bits, place| bits | 1 << place)
+}
+
 /// An index of a program's keys.
 #[derive(Debug, Clone)]
 pub(crate) struct Places<'a> {

@@ -7,7 +7,7 @@ use crate::{
     effect::Effects,
     event::Change,
     limits,
-    places::Places,
+    places::{self, Places},
     undeclared::{Findings, Search, Slot},
 };
 use bytes::Bytes;
@@ -56,6 +56,8 @@ pub trait TimeLimit: fmt::Debug + Send + Sync {
 pub struct Workspace<'a> {
     keys: &'a [NamedKey],
     places: Option<Box<Places<'a>>>,
+    /// Without that index, a bit for each key that repeats an earlier one.
+    repeats: u32,
     /// Parallel to the keys, and then to the undeclared ones. Of several names for one key, all use the cell of the first.
     cells: SmallVec<[Cell; 1]>,
     pub(crate) findings: Option<Box<Findings>>,
@@ -110,6 +112,7 @@ impl<'a> Workspace<'a> {
         Self {
             keys,
             places: Places::of(keys),
+            repeats: places::repeats(keys),
             cells: keys.iter().map(cell).collect(),
             findings: None,
             now,
@@ -322,7 +325,7 @@ impl<'a> Workspace<'a> {
     /// Each key once, as the program has left it.
     pub fn cells(&self) -> impl Iterator<Item = (&'a NamedKey, &Cell)> {
         let each = self.keys.iter().zip(&self.cells).enumerate();
-        each.filter(|(place, (named, _))| self.first_place(named) == Some(*place)).map(|(_, each)| each)
+        each.filter(|(place, _)| self.is_first(*place)).map(|(_, each)| each)
     }
 
     /// Whether the program has used keys that its round lacks. The caller then drops its changes and its output.
@@ -389,7 +392,7 @@ impl<'a> Workspace<'a> {
     pub(crate) fn all_cells(&self) -> impl Iterator<Item = (usize, &NamedKey, &Cell)> {
         let keys = self.keys.iter().chain(self.found().iter().map(|(named, _)| named));
         let each = keys.zip(&self.cells).enumerate().map(|(place, (named, cell))| (place, named, cell));
-        each.filter(|(place, named, _)| *place >= self.keys.len() || self.first_place(named) == Some(*place))
+        each.filter(|(place, ..)| *place >= self.keys.len() || self.is_first(*place))
     }
 
     /// Takes the value of each changed key, with its place among the keys.
@@ -464,9 +467,19 @@ impl<'a> Workspace<'a> {
     fn find(&self, name: &[u8]) -> Option<usize> {
         let declared = match &self.places {
             Some(places) => places.of_name(name),
-            None => self.keys.iter().find(|named| named.name == name).and_then(|it| self.first_place(it)),
+            None => self.keys.iter().position(|named| named.name == name).and_then(|place| {
+                if self.is_first(place) { Some(place) } else { self.first_place(&self.keys[place]) }
+            }),
         };
         declared.or_else(|| Some(self.keys.len() + self.findings.as_ref()?.places.get(name)?))
+    }
+
+    /// Whether the declared key at `place` repeats no earlier one.
+    #[inline]
+    fn is_first(&self, place: usize) -> bool {
+        self.places
+            .as_ref()
+            .map_or_else(|| self.repeats & 1 << place == 0, |it| it.of_key(&self.keys[place]) == Some(place))
     }
 
     fn first_place(&self, named: &NamedKey) -> Option<usize> {

@@ -80,10 +80,10 @@ pub(super) struct Digests {
     pub(super) unreleased: OnceLock<Box<Self>>,
 }
 
-/// Starts a cache line, which then has the lock, the bounds and the first buckets: all that most writes touch.
+/// Starts a cache line, which then has the lock, the bounds and the first buckets: all that most writes touch. The byte marks its last line.
 #[derive(Default)]
-#[repr(align(64))]
-struct Aligned(Mutex<Sums>);
+#[repr(C, align(64))]
+struct Aligned(Mutex<Sums>, [u8; 1]);
 
 /// Sums of the buckets from `first` on, in their order. The first has everything older as well, from `floor` on: what is
 /// older still is settled.
@@ -123,6 +123,10 @@ impl Digests {
     #[inline]
     pub(super) fn prefetch(&self, vnode: Vnode) {
         prefetch_index(&self.vnodes, usize::from(vnode.0));
+        // In a vnode that has not settled lately, the newest sums lie at the end.
+        if let Some(aligned) = self.vnodes.get(usize::from(vnode.0)) {
+            prefetch_index(aligned.1.as_slice(), 0);
+        }
     }
 
     /// Counts the entry whose key has this hash.
@@ -142,7 +146,7 @@ impl Digests {
             unreleased.replace(hash, before.map(exported).as_ref(), after.map(exported).as_ref());
         }
         let Some(vnode) = before.or(after).map(|held| held.vnode) else { return };
-        let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) else { return };
+        let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) else { return };
         let of = |held: &Fields| {
             let version = held.rank();
             (self.bucket.of(version.stamp()), of_version(hash, &version))
@@ -165,7 +169,7 @@ impl Digests {
 
     /// Everything up to the end of the bucket is settled, and not compared any more.
     pub(super) fn settle(&self, vnode: Vnode, bucket: u64) {
-        if let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
             sums.lock().settle(bucket);
         }
     }
@@ -173,7 +177,7 @@ impl Digests {
     /// Forgets all that was counted.
     pub(super) fn reset(&self, vnode: Vnode) {
         self.unreleased.get().into_iter().for_each(|unreleased| unreleased.reset(vnode));
-        if let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
             *sums.lock() = Sums::default();
         }
     }

@@ -253,6 +253,8 @@ impl Run {
             let padding = String::from_iter((0..70).map(|number| format!(" {number:01000}")));
             let _ = run.ask(0, &format!("CL QUORUM RPUSH {}{padding}", LOGS[0])).await;
         }
+        // A short list travels whole.
+        let _ = run.ask(0, &format!("CL QUORUM RPUSH {} {:0600}", LOGS[2], 0)).await;
         // The leaders need gossip to tell them that the other owners are ready.
         sleep(2_000 * MS).await;
         Ok(run)

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     limits,
-    replica::{LocalReplica, Replicas},
+    replica::{Base, LocalReplica, Replicas},
 };
 use parking_lot::Mutex;
 use shoal_commands::{
@@ -23,7 +23,7 @@ use shoal_commands::{
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{Key, Keyspace, Trust, UnixMillis, Vnode};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
     sync::Arc,
     time::Duration,
@@ -43,7 +43,7 @@ const WALKED_KEYS: u64 = 1_000;
 pub(super) struct Discovery(Mutex<BTreeSet<u64>>);
 
 impl Discovery {
-    fn remember(&self, call: &Call) {
+    pub(super) fn remember(&self, call: &Call) {
         let mut known = self.0.lock();
         if known.len() >= limits::REHEARSED_SCRIPTS {
             known.clear();
@@ -52,7 +52,7 @@ impl Discovery {
     }
 
     /// Whether `call` has such a script. The scripts of job queues are long, and would each take a thread if they were not familiar.
-    fn recognize(&self, call: &mut Call) -> bool {
+    pub(super) fn recognize(&self, call: &mut Call) -> bool {
         let known = self.0.lock();
         let familiar = call.codes().filter(|code| !known.is_empty() && known.contains(&xxh3_64(code)));
         let bytes = familiar.map(|code| code.len()).sum();
@@ -60,6 +60,9 @@ impl Discovery {
         bytes > 0
     }
 }
+
+/// What a rehearsal has read, in the order of the keys of its call.
+pub(super) type Bases = VecDeque<(Key, Base)>;
 
 impl Leader {
     /// Gives the first operations of `batch` the keys that they have lacked, and those that they are about to use.
@@ -78,7 +81,8 @@ impl Leader {
                 continue;
             }
             let seed = (number.id >> 64) as u64 ^ number.id as u64;
-            let has_lacked = program.search_in(self.slot(program, batch.vnode, view), seed, place == 0);
+            let has_lacked =
+                program.search_in(Arc::new(self.slot(program, batch.vnode, view)), seed, place == 0);
             if has_lacked {
                 sometimes("operation lacked keys");
                 discovery.remember(program);
@@ -95,36 +99,38 @@ impl Leader {
             let program = &mut waiting.operation.program;
             let slot = self.slot(program, batch.vnode, view);
             let is_brief =
-                program.rehearse(&*slot, &mut changed, now, self.replicas.local.cluster.databases());
+                program.rehearse(&slot, &mut changed, now, self.replicas.local.cluster.databases());
             if !is_brief || changed.len() > limits::ATOMIC_KEYS || began.elapsed() > REHEARSAL {
                 break;
             }
         }
     }
 
-    /// `call` with the undeclared keys that it would use now, for an edit in place. `None` if it has none, or takes long.
-    pub(super) fn widened(
+    /// Gives `call` the undeclared keys that it would use now, for an edit in place. `None` if it takes long.
+    pub(super) fn rehearse(
         &self,
-        call: &Call,
+        call: &mut Call,
         vnode: Vnode,
         view: &Arc<ClusterView>,
         now: UnixMillis,
-    ) -> Option<Call> {
-        let (mut wider, local) = (call.finds_keys().then(|| call.clone())?, &self.replicas.local);
-        let slot = self.slot(call, vnode, view);
-        wider.search_in(slot.clone(), local.clock.ticks(), true);
-        wider.rehearse(&*slot, &mut BTreeMap::new(), now, local.cluster.databases()).then_some(wider)
+    ) -> Option<Bases> {
+        let local = &self.replicas.local;
+        let slot = Arc::new(OwnCopy { bases: Some(Mutex::default()), ..self.slot(call, vnode, view) });
+        call.search_in(slot.clone(), local.clock.ticks(), true);
+        call.rehearse(&*slot, &mut BTreeMap::new(), now, local.cluster.databases()).then_some(())?;
+        slot.bases.as_ref().map(|bases| std::mem::take(&mut *bases.lock()))
     }
 
-    fn slot(&self, call: &Call, vnode: Vnode, view: &Arc<ClusterView>) -> Arc<dyn Slot> {
+    fn slot(&self, call: &Call, vnode: Vnode, view: &Arc<ClusterView>) -> OwnCopy {
         let first = call.keys.first().map_or(&[][..], |named| named.key.as_bytes());
-        Arc::new(OwnCopy {
+        OwnCopy {
             replicas: self.replicas.clone(),
             view: view.clone(),
             vnode,
             slot: view.slot_of(first),
             keyspace: Keyspace::of(first),
-        })
+            bases: None,
+        }
     }
 }
 
@@ -135,6 +141,8 @@ struct OwnCopy {
     vnode: Vnode,
     slot: u16,
     keyspace: Keyspace,
+    /// An edit in place builds on these, so that it reads each key once.
+    bases: Option<Mutex<Bases>>,
 }
 
 impl Slot for OwnCopy {
@@ -143,6 +151,13 @@ impl Slot for OwnCopy {
     }
 
     fn read(&self, key: &Key, now: UnixMillis) -> Cell {
+        if let Some(bases) = &self.bases
+            && let Some(base) = self.replicas.local.acceptor().base(&self.view, self.vnode, key, now)
+        {
+            let held = base.entry.clone().map(cell).unwrap_or_default();
+            bases.lock().push_back((key.clone(), base));
+            return held;
+        }
         let held = self.replicas.local.store.peek(self.vnode, key, now);
         held.filter(|entry| !self.view.flushes(key.as_bytes(), entry.rank().tag))
             .map(cell)

@@ -9,6 +9,7 @@
 
 use super::{
     Leader,
+    discovery::Bases,
     proposal::{cell, edit, receipt},
     queue::Waiting,
     room::Room,
@@ -110,10 +111,21 @@ impl Leader {
         let vnode = view.vnode_of(edit.call.keys.first()?.key.as_bytes())?;
         let _locked = self.lane(vnode).locks.lock_idle(vnode)?;
         let authority = self.admit(&view, vnode, edit, now)?;
-        self.edit_in_place(&view, authority, edit, now).or_else(|| {
-            let call = &self.widened(edit.call, vnode, &view, now)?;
-            self.edit_in_place(&view, authority, Edit { call, ..edit }, now)
-        })
+        let as_declared = || self.edit_as_declared(&view, authority, edit, now);
+        if !edit.call.finds_keys() {
+            return as_declared();
+        }
+        let (discovery, mut call) = (&self.lane(vnode).discovery, edit.call.clone());
+        let is_familiar = discovery.recognize(&mut call);
+        if !is_familiar && let Some(decision) = as_declared() {
+            return Some(decision);
+        }
+        let ballot = self.ballot_of(&view, edit, now)?;
+        let bases = self.rehearse(&mut call, vnode, &view, now)?;
+        if !is_familiar && call.found_keys().next().is_some() {
+            discovery.remember(&call);
+        }
+        self.edit_in_place(&view, (authority, ballot), Edit { call: &call, ..edit }, bases, now)
     }
 
     /// Runs an edit at ONE that has had to wait, once it is the first of its vnode and no round is under way.
@@ -131,7 +143,7 @@ impl Leader {
             is_at_one: true,
             origin: origin.as_ref(),
         };
-        self.edit_in_place(view, self.admit(view, vnode, edit, now)?, edit, now)
+        self.edit_as_declared(view, self.admit(view, vnode, edit, now)?, edit, now)
     }
 
     #[inline]
@@ -144,19 +156,40 @@ impl Leader {
                 && authority.term.is_none_or(|term| number.issued > term.doubted.millis())
                 && acceptor.rules_out(vnode, number)
         };
-        let is_usual = edit.call.is_small() && share_slot(view, edit.call) && !self.undo_logs.cover(vnode);
+        let is_usual = share_slot(view, edit.call) && !self.undo_logs.cover(vnode);
         (is_usual && edit.number.is_none_or(is_first)).then_some(authority)
     }
 
-    /// Runs and counts an edit that is admitted, and wakes who waits for its keys.
-    fn edit_in_place(
+    /// Runs an edit that is admitted on the keys that its call has.
+    #[inline]
+    fn edit_as_declared(
         &self,
         view: &Arc<ClusterView>,
         authority: Authority,
         edit: Edit<'_>,
         now: UnixMillis,
     ) -> Option<Decision> {
-        let decision = self.decide_alone(view, authority, edit, now)?;
+        let ballot = edit.call.is_small().then(|| self.ballot_of(view, edit, now))??;
+        self.edit_in_place(view, (authority, ballot), edit, Bases::new(), now)
+    }
+
+    /// The ballot of `edit`, which is drawn before its keys are read. Owners look for a receipt under the ballots since its
+    /// operation was issued.
+    #[inline]
+    fn ballot_of(&self, view: &ClusterView, edit: Edit<'_>, now: UnixMillis) -> Option<Tag> {
+        self.next_tag(view, edit.number.map_or(now, |number| number.issued.max(now)))
+    }
+
+    /// Runs and counts an edit that is admitted, and wakes who waits for its keys.
+    fn edit_in_place(
+        &self,
+        view: &Arc<ClusterView>,
+        authority: (Authority, Tag),
+        edit: Edit<'_>,
+        read: Bases,
+        now: UnixMillis,
+    ) -> Option<Decision> {
+        let decision = self.decide_alone(view, authority, edit, read, now)?;
         sometimes("edit in place");
         // It counts as a round of one operation.
         self.metrics.atomic_in_place.inc();
@@ -171,18 +204,20 @@ impl Leader {
     fn decide_alone(
         &self,
         view: &Arc<ClusterView>,
-        authority: Authority,
+        (authority, tag): (Authority, Tag),
         Edit { call, number, .. }: Edit<'_>,
+        mut read: Bases,
         now: UnixMillis,
     ) -> Option<Decision> {
         let (local, vnode, has_others) = (&self.replicas.local, authority.vnode, authority.term.is_some());
-        // Owners look for a receipt under the ballots since its operation was issued.
-        let tag = self.next_tag(view, number.map_or(now, |number| number.issued.max(now)))?;
         let ballot = EditBallot { tag, floor: authority.floor };
         let (mut tags, mut hidden, mut is_whole) = (SmallVec::<[Option<Tag>; 1]>::new(), None, true);
         let (mut bases, mut lacks_key) = (SmallVec::<[Option<Entry>; 1]>::new(), false);
         let mut workspace = Workspace::new(&call.keys, now, ballot.tag, |named| {
-            let base = local.acceptor().base(view, vnode, &named.key, now);
+            let base = match read.pop_front_if(|(key, _)| *key == named.key) {
+                Some((_, base)) => Some(base),
+                None => local.acceptor().base(view, vnode, &named.key, now),
+            };
             is_whole &= base.is_some();
             let Base { entry, flushed, is_held } = base.unwrap_or_default();
             tags.push(entry.as_ref().map(|entry| entry.rank().tag));
@@ -190,7 +225,9 @@ impl Leader {
             if has_others {
                 is_whole &= !entry.as_ref().is_some_and(|entry| authority.doubts(entry));
                 lacks_key |= !is_held;
-                bases.push(entry.as_ref().filter(|it| it.value_size() > limits::PATCH_BYTES).cloned());
+                bases.push(
+                    entry.as_ref().filter(|it| it.value_size() > limits::UNPATCHED_IN_PLACE_BYTES).cloned(),
+                );
             }
             entry.map(cell).unwrap_or_default()
         });

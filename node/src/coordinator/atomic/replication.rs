@@ -2,7 +2,7 @@
 //!
 //! | An owner that | Gets |
 //! |---|---|
-//! | holds the base | a patch, where that is shorter |
+//! | holds the base | a patch, where that is shorter and the base is not tiny |
 //! | lacks the base | the present value, once, in line with the patches that follow |
 //! | lacks that of a long value | a hint. The key's next edit also takes a round that waits for it: a hint alone is always too old. |
 //! | is out of reach | one hint for each key |

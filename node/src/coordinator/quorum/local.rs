@@ -50,6 +50,11 @@ impl Coordinator {
         self.replicas.local.prefetch(&self.cluster.glance(), keys);
     }
 
+    /// Prefetches what plain writes of these keys need beside their entries.
+    pub(crate) fn prefetch_writes(&self, keys: impl Iterator<Item = Located>) {
+        keys.for_each(|key| self.replicas.local.store.prefetch_vnode(key.vnode));
+    }
+
     /// Prefetches what edits in place of these keys need beside their entries.
     pub(crate) fn prefetch_edits(&self, keys: impl Iterator<Item = Located>) {
         self.replicas.local.acceptor().prefetch_vnodes(keys.map(|key| key.vnode));

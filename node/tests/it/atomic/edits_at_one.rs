@@ -101,6 +101,42 @@ async fn a_mixed_pipeline_keeps_the_order_of_each_key_through_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_owner_gets_the_expiries_that_a_pipeline_renews() {
+    let cluster = TestCluster::start_with(3, for_edits).await;
+    set(&cluster, "level set --database 0 --async").await;
+    let each = |text: &str| Vec::from_iter((0..12).map(|key| text.replace('#', &key.to_string()))).join("; ");
+    let client = &mut cluster.connect(0).await;
+    check(client, &each("SET s# v#"), &each("OK")).await;
+    for at in [4_000_000_002_u32, 4_000_000_003, 4_000_000_001] {
+        check(client, &each(&format!("EXPIREAT s# {at}")), &each("1")).await;
+    }
+    for node in 0..3 {
+        let client = &mut cluster.connect(node).await;
+        eventually("the last expiry stands", async || {
+            ask(client, &each("EXPIRETIME s#; GET s#")).await == each("4000000001; v#")
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scripts_of_any_length_edit_their_undeclared_keys_once() {
+    let cluster = TestCluster::start_with(3, for_edits).await;
+    set(&cluster, "level set --database 0 --async").await;
+    await_in_place(&cluster, &mut cluster.connect(0).await, "INCR {q}warm").await;
+    let mut runs = 0;
+    for padding in [0, 20_000] {
+        let script = "return{redis.call('INCR',KEYS[1]),redis.call('RPUSH','{q}list','x')}";
+        let eval = format!("EVAL {script}--{} 1 {{q}}count", "x".repeat(padding));
+        for node in (0..3).cycle().take(9) {
+            runs += 1;
+            check(&mut cluster.connect(node).await, &eval, &format!("[{runs} {runs}]")).await;
+        }
+    }
+    check(&mut cluster.connect(0).await, "CL ALL LLEN {q}list", &runs.to_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_miss_at_one_asks_no_second_owner() {
     let cluster = TestCluster::start_with(3, for_edits).await;
     set(&cluster, "namespace set page: --miss one").await;

@@ -19,7 +19,7 @@
 //!
 //! **Cost:** a `DEL` that races a `SET` of its key may take two round trips.
 
-use super::{Driver, Found, Payload, Request, Stage, Written, writes::Writing};
+use super::{Driver, Found, Name, Payload, Request, Stage, Written, writes::Writing};
 use crate::{
     coordinator::{
         CoordinatorError, Elements, Expiry, RequestOptions,
@@ -114,16 +114,19 @@ impl Driver<'_, '_> {
             Job::Expire(expire) if let Some(found) = self.own_base() => self.change_expiry(*expire, found),
             Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
             Job::Edit => unreachable!("it begins with its call"),
-            Job::Set(..) if self.is_traced() => self.find_tag(),
-            Job::Set(value, expiry) => {
+            Job::Set(value, expiry)
+                if !self.is_traced()
+                    && let Name::Owned(key) = &self.request.key =>
+            {
                 let (place, level) = ((self.view(), self.request.vnode), self.request.level);
-                let set = (&self.owned_key(), value, *expiry);
+                let set = (key, value, *expiry);
                 match coordinator.set_here(place, set, level, &self.request.options, self.batch.now) {
                     Some(Ok(written)) => self.end(Stage::Written(written)),
                     Some(Err(error)) => self.fail(level, error),
                     None => self.find_tag(),
                 }
             }
+            Job::Set(..) => self.find_tag(),
             Job::Delete => {
                 // Where ONE will do in the end, half of the time is kept for it.
                 if self.request.history.may_degrade {

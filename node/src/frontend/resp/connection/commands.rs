@@ -123,10 +123,12 @@ impl Connection<'_> {
                     break Turn::Wait;
                 }
                 Prepared::Plan(plan) if self.admits(&plan) => {
-                    let (is_slow, is_dump) = (plan.terms.is_slow, plan.terms.name == WITH_EXPIRY);
+                    let is_dump = plan.terms.name == WITH_EXPIRY;
+                    let slow_bytes =
+                        plan.terms.is_slow.then(|| plan.program().map_or(0, |program| program.bytes()));
                     if let Some(answer) = self.start(plan, now) {
                         self.write(answer);
-                        if is_slow && self.has_computed_enough() {
+                        if slow_bytes.is_some_and(|bytes| self.has_computed_enough(bytes)) {
                             break Turn::More;
                         }
                     }
@@ -278,9 +280,9 @@ impl Connection<'_> {
         }
     }
 
-    /// Counts a slow program that has run in place. Returns whether others must have their turn.
-    fn has_computed_enough(&mut self) -> bool {
-        self.work += limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS;
+    /// Counts a slow program of so many bytes that has run in place. Returns whether others must have their turn.
+    fn has_computed_enough(&mut self, bytes: usize) -> bool {
+        self.work += bytes.max(limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS);
         self.work >= limits::RESP_TURN_BYTES && !self.input.bytes.is_empty()
     }
 

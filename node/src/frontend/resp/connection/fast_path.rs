@@ -311,6 +311,7 @@ impl<'a> Connection<'a> {
     ) {
         let (dispatcher, protocol, time) =
             (fast.dispatcher, self.session.protocol, (fast.now, self.pipeline.arrival.known_time));
+        self.input.prefetched.prefetch_vnodes(|keys| dispatcher.coordinator.prefetch_writes(keys));
         dispatcher.begin(&command, options, self.pipeline.tally());
         self.order.written.note(&command);
         let is_answered = fast.reads.leads(located)
@@ -340,13 +341,13 @@ impl<'a> Connection<'a> {
             && self.pipeline.is_empty()
             && keyspace == Keyspace::FIRST;
         if is_next && fast.dispatcher.coordinator.has_sole_owners() {
-            prefetched.prefetch_vnodes(&fast.dispatcher.coordinator);
+            prefetched.prefetch_vnodes(|keys| fast.dispatcher.coordinator.prefetch_edits(keys));
             return self.edit_in_place(found, most, is_at_one, fast);
         }
         let located = is_at_one.then(|| {
             prefetched.take(keyspace, input.len() - name.start).or_else(|| fast.reads.locate(key))
         })??;
-        prefetched.prefetch_vnodes(&fast.dispatcher.coordinator);
+        prefetched.prefetch_vnodes(|keys| fast.dispatcher.coordinator.prefetch_edits(keys));
         if is_next && fast.reads.leads(located) {
             return self.edit_in_place(found, most, true, fast);
         }

@@ -1,10 +1,6 @@
 //! The bytes that a connection has read and not yet run.
 
-use crate::{
-    coordinator::{Coordinator, Located},
-    frontend::resp::wire::parser::Parser,
-    limits,
-};
+use crate::{coordinator::Located, frontend::resp::wire::parser::Parser, limits};
 use bytes::BytesMut;
 use shoal_proto::types::Keyspace;
 use std::{collections::VecDeque, iter};
@@ -65,11 +61,11 @@ pub(super) struct Prefetched {
 }
 
 impl Prefetched {
-    /// Prefetches what edits of these keys need. Reads do without, so the first edit asks for it.
+    /// Prefetches what changes of these keys need. Reads do without, so the first change asks for it.
     #[inline]
-    pub(super) fn prefetch_vnodes(&mut self, coordinator: &Coordinator) {
+    pub(super) fn prefetch_vnodes(&mut self, prefetch: impl FnOnce(&mut dyn Iterator<Item = Located>)) {
         if !std::mem::replace(&mut self.has_vnodes, true) {
-            coordinator.prefetch_edits(self.keys.iter().map(|(_, located)| *located));
+            prefetch(&mut self.keys.iter().map(|(_, located)| *located));
         }
     }
 
