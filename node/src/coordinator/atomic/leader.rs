@@ -201,16 +201,11 @@ impl Leader {
         &self.lanes[self.replicas.local.lanes().of(vnode)]
     }
 
-    /// Whether this node is rebuilding `vnode` beside an owner that may still edit it at ONE. Their rounds would interrupt each
-    /// other, and the rebuild would then leave the repeats in doubt.
+    /// Whether this node is rebuilding `vnode`, which another owner may still edit at ONE. Their rounds would interrupt each other,
+    /// and the rebuild would then leave the repeats in doubt. A round here would need a quorum of the others anyway.
     fn leaves_to_others(&self, vnode: Vnode) -> bool {
         let local = &self.replicas.local;
-        if local.vnodes.trust(vnode) == Trust::Ready {
-            return false;
-        }
-        let view = local.cluster.glance();
-        view.has_edits_at_one()
-            && view.co_owners(vnode).any(|it| view.is_ready(it) && self.replicas.lives(&view, it))
+        local.vnodes.trust(vnode) != Trust::Ready && local.cluster.glance().has_edits_at_one()
     }
 
     /// Gives the driver of `vnode` news that it waits for.
