@@ -168,6 +168,7 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("call_late_owners", "the_rust_client_does_not_wait", "has risen"),
         ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
         ("write_past_leader", "without_a_fault_every_answer", "is not exact"),
+        ("skip_leader_when_stale", "an_edit_builds_on_the_write", "has missed a write"),
         ("read_lagging_copy", "without_a_fault_every_answer", "missed its own edit"),
         ("lead_without_handover", "two_leaders_that_both", "an edit is lost"),
         ("lead_without_comparing", "a_killed_leader_loses", "an edit is lost"),

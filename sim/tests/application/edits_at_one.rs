@@ -60,6 +60,28 @@ fn without_a_fault_every_answer_is_exact() {
 }
 
 #[test]
+fn an_edit_builds_on_the_write_before_it_while_settings_change() {
+    Simulation::with_nodes(4).run(async |cluster| {
+        let (client, run) = (cluster.client().await, Run::begin(cluster, 4).await?);
+        let changes = async {
+            for levels in ["ONE -", "ONE ONE"].into_iter().cycle().take(100) {
+                client.set_setting(LEVELS, Some(levels)).await.unwrap();
+            }
+            run.is_over.set(true);
+        };
+        let writes = (0..8).map(async |key| {
+            while !run.is_over.get() {
+                assert_eq!(run.ask(run.draw(0..4), &format!("SET one:{key} 5")).await, Ok(Output::ok()));
+                let count = run.ask(run.draw(0..4), &format!("INCR one:{key}")).await;
+                assert_eq!(count, Ok(Output::Integer(6)), "an edit has missed a write");
+            }
+        });
+        join(changes, join_all(writes)).await;
+        Ok(())
+    });
+}
+
+#[test]
 fn an_orderly_restart_and_a_change_of_members_lose_nothing() {
     Simulation::with_nodes(4).run(async |cluster| {
         let mut run = Run::begin(cluster.clone(), 4).await?;

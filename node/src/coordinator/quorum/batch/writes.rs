@@ -271,6 +271,14 @@ impl Driver<'_, '_> {
                 self.wake_after(NEW_OWNERS_PAUSE);
             }
             Step::Wait => {}
+            // The leader has to hold it before its next edit, also under the new fence.
+            Step::Linger(unheard)
+                if is_stale
+                    && unheard == writing.attempt.leader
+                    && !mutant::active("skip_leader_when_stale") =>
+            {
+                self.restart_write()
+            }
             Step::Linger(unheard) => self.linger(if is_stale { 0 } else { unheard }),
             Step::Stored => self.conclude_write(None),
             Step::Failed(failure) => self.conclude_write(Some(failure)),
