@@ -170,6 +170,11 @@ impl Forwarding<'_> {
                 Next::InDoubt if doubts == DOUBTS.0 || gives_up() => return Err(self.unknown()),
                 Next::InDoubt => {
                     doubts += 1;
+                    // Another leader may hear other owners.
+                    passed_over.push(leader);
+                    if reachable.iter().all(|owner| passed_over.contains(owner)) {
+                        passed_over.clear();
+                    }
                     DOUBTS.1
                 }
                 Next::OtherLeader => {

@@ -201,11 +201,17 @@ impl Leader {
         &self.lanes[self.replicas.local.lanes().of(vnode)]
     }
 
-    /// Whether this node is rebuilding `vnode`, which another owner may still edit at ONE. Their rounds would interrupt each other,
-    /// and the rebuild would then leave the repeats in doubt. A round here would need a quorum of the others anyway.
+    /// Whether this node is still copying `vnode` from owners that may edit it at ONE. Their rounds would interrupt each other, and
+    /// the copies would then leave the repeats in doubt.
     fn leaves_to_others(&self, vnode: Vnode) -> bool {
         let local = &self.replicas.local;
-        local.vnodes.trust(vnode) != Trust::Ready && local.cluster.glance().has_edits_at_one()
+        if local.vnodes.trust(vnode) == Trust::Ready && !local.vnodes.is_behind() {
+            return false;
+        }
+        let view = local.cluster.glance();
+        view.has_edits_at_one()
+            && view.my_index().is_some_and(|me| !view.is_ready(me))
+            && view.co_owners(vnode).any(|it| view.is_ready(it) && self.replicas.can_ask(&view, it))
     }
 
     /// Gives the driver of `vnode` news that it waits for.
