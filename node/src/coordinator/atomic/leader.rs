@@ -209,9 +209,11 @@ impl Leader {
             return false;
         }
         let view = local.cluster.glance();
+        // Right after a start, gossip has told nothing of the others.
+        let may_be_ready = |owner| view.is_ready(owner) || !view.member(owner).live;
         view.has_edits_at_one()
             && view.my_index().is_some_and(|me| !view.is_ready(me))
-            && view.co_owners(vnode).any(|it| view.is_ready(it) && self.replicas.can_ask(&view, it))
+            && view.co_owners(vnode).any(|it| may_be_ready(it) && self.replicas.can_ask(&view, it))
     }
 
     /// Gives the driver of `vnode` news that it waits for.
