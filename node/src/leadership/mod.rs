@@ -83,16 +83,24 @@ impl Leadership {
         loop {
             let is_needed = views.borrow().has_edits_at_one() || !self.candidacies.is_empty();
             tokio::select! {
-                            biased;
-                            () = shutdown.cancelled() => return,
-                            () = async { sleep_until(due).await }, if is_needed => {
-                                due = Instant::now() + RENEWAL;
-                                let has_changed = views.borrow_and_update().has_changed() || self.replicas.local.vnodes.is_stopping();
-            if has_changed || self.review <= Instant::now() { self.claim() } else { self.extend() }
-                            }
-                            Some(event) = self.pending.next() => self.take(event),
-                            Ok(()) = views.changed(), if !is_needed => self.review_within(Duration::ZERO),
-                        }
+                biased;
+                () = shutdown.cancelled() => return,
+                () = async { sleep_until(due).await }, if is_needed => {
+                    due = Instant::now() + RENEWAL;
+                    let has_changed = views.borrow_and_update().has_changed();
+                    self.renew(has_changed);
+                }
+                Some(event) = self.pending.next() => self.take(event),
+                Ok(()) = views.changed(), if !is_needed => self.review_within(Duration::ZERO),
+            }
+        }
+    }
+
+    fn renew(&mut self, has_new_view: bool) {
+        if has_new_view || self.replicas.local.vnodes.is_stopping() || self.review <= Instant::now() {
+            self.claim()
+        } else {
+            self.extend()
         }
     }
 
