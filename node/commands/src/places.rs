@@ -4,7 +4,7 @@ use shoal_proto::types::NamedKey;
 use std::collections::BTreeMap;
 
 /// Up to so many keys, comparing them all is quicker than an index.
-pub(crate) const FEW: usize = 24;
+pub(crate) const FEW: usize = 32;
 
 /// A bit for each of the first [`FEW`] keys that repeats an earlier one.
 #[inline]

@@ -159,14 +159,16 @@ fn below<'a>(height: usize, row: &[&'a Sequence]) -> Vec<&'a Sequence> {
     let lower = |node: &&'a Sequence| {
         if node.height() == height { node.children() } else { std::slice::from_ref(*node) }
     };
-    row.iter().flat_map(lower).collect()
+    let mut nodes = Vec::with_capacity(row.iter().map(|node| node.children().len().max(1)).sum());
+    nodes.extend(row.iter().flat_map(lower));
+    nodes
 }
 
 fn packed_elements<'a>(leaves: &[&'a Sequence]) -> Vec<&'a [u8]> {
-    let mut elements = Vec::new();
+    let mut elements = Vec::with_capacity(leaves.iter().map(|leaf| leaf.len()).sum());
     for leaf in leaves {
         let mut packed = leaf.packed();
-        elements.extend((0..leaf.len()).map(|_| packed.split_off(1)));
+        elements.extend((0..leaf.len()).map(|_| packed.split_first()));
     }
     elements
 }

@@ -89,6 +89,14 @@ impl<'a> Packed<'a> {
         &all[..all.len() - self.0.len()]
     }
 
+    /// Takes one element off the front, and returns its bytes.
+    #[inline(always)]
+    pub(super) fn split_first(&mut self) -> &'a [u8] {
+        let all = self.0;
+        self.next();
+        &all[..all.len() - self.0.len()]
+    }
+
     /// How many elements there are; `None` if other bytes follow them.
     pub(super) fn checked_count(mut self) -> Option<usize> {
         let count = self.by_ref().count();

@@ -104,10 +104,13 @@ impl Sequence {
         while let Node::Branch(children) = &node.node {
             // Counting loads all children at once, where a binary search waits for each.
             let less = children[1..].iter().filter(|it| compare(it.first) == Some(Ordering::Less)).count();
-            let is_tied_before = |child: &&Self| {
+            let is_tied_before = |child: &Self| {
                 compare(child.first) != Some(Ordering::Greater) && child.first().is_some_and(&is_before)
             };
-            let at = less + children[1 + less..].iter().take_while(is_tied_before).count();
+            let at = match &children[1 + less..] {
+                [next, rest @ ..] if is_tied_before(next) => less + 1 + rest.partition_point(is_tied_before),
+                _ => less,
+            };
             place += children[..at].iter().map(Self::len).sum::<usize>();
             node = &children[at];
         }
@@ -180,7 +183,7 @@ impl Sequence {
             if leaf.0.is_empty() {
                 leaf = self.leaf_from(place + count);
             }
-            packed.extend_from_slice(leaf.split_off(1));
+            packed.extend_from_slice(leaf.split_first());
             count += 1;
         }
         (packed, count)
@@ -346,10 +349,10 @@ impl Sequence {
                 .map(|part| Self::branch(part.into()))
                 .collect();
         }
-        let (mut leaves, mut rest) = (Vec::new(), self.packed());
+        let (mut leaves, mut rest, share) = (Vec::new(), self.packed(), share(self.bytes, LEAF_BYTES));
         let (mut unsplit, mut bytes, mut len) = (rest.0, 0, 0);
-        while let next @ 1.. = rest.split_off(1).len() {
-            if len > 0 && (bytes >= share(self.bytes, LEAF_BYTES) || bytes + next > LEAF_BYTES) {
+        while let next @ 1.. = rest.split_first().len() {
+            if len > 0 && (bytes >= share || bytes + next > LEAF_BYTES) {
                 leaves.push(Self::leaf(&unsplit[..bytes], len));
                 (unsplit, bytes, len) = (&unsplit[bytes..], 0, 0);
             }
