@@ -175,7 +175,7 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("outlive_leader_lease", "a_leader_that_is_cut_off", "without its lease"),
         ("lock_in_place", "a_leader_that_is_cut_off", "granted a lock"),
         ("repeat_lost_edit", "under_any_faults_no_edit", "run twice"),
-        ("empty_patch", "a_frozen_leader_undoes", "keep different values"),
+        ("empty_patch", "patches_give_all_owners", "keep different values"),
         // The owners disagree, or repair spreads the wrong list. The seed decides which judge objects.
         ("patch_any_base", "under_any_faults_no_edit", "panic: sim/tests/application/edits_at_one.rs"),
     ] {

@@ -137,6 +137,16 @@ fn a_killed_leader_loses_only_what_has_not_left_it() {
 }
 
 #[test]
+fn patches_give_all_owners_the_same_list() {
+    Simulation::with_nodes(3).run(async |cluster| {
+        let run = Run::begin(cluster, 3).await?;
+        run.beside(false, async || {}).await;
+        run.judge(|_| false).await;
+        Ok(())
+    });
+}
+
+#[test]
 fn a_frozen_leader_undoes_nothing_when_it_wakes() {
     Simulation::with_nodes(3).run(async |cluster| {
         let run = Run::begin(cluster.clone(), 3).await?;
