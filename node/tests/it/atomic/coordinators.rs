@@ -104,6 +104,7 @@ async fn plain_requests_and_atomic_operations_through_one_node_see_each_other() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_numbered_operation_happens_once_while_each_node_dies_and_returns_empty() {
     let mut cluster = TestCluster::start(3).await;
+    let mut previous = None;
     for dying in 0..3 {
         let (other, count) = ((dying + 1) % 3, 2 * dying as i64 + 1);
         let issued = UnixMillis(cluster.node(dying).coordinator().now().0 + 400);
@@ -124,11 +125,14 @@ async fn a_numbered_operation_happens_once_while_each_node_dies_and_returns_empt
         })
         .await;
         assert_eq!(cluster.counted(dying, "n", Consistency::Quorum).await, Some(count + 1));
-        let forgotten = OperationNumber { id: 99, ..first };
-        assert_eq!(
-            cluster.add(dying, "n", 1, Some(forgotten)).await,
-            Err(CoordinatorError::TooLate { maybe: false })
-        );
+        // Two owners have restarted since then, so no quorum can rule it out.
+        if let Some(previous) = previous.replace(first) {
+            let forgotten = Some(OperationNumber { id: 99, ..previous });
+            assert_eq!(
+                cluster.add(dying, "n", 1, forgotten).await,
+                Err(CoordinatorError::TooLate { maybe: false })
+            );
+        }
     }
     cluster.kill_node(0).await;
     cluster.kill_node(1).await;
