@@ -38,7 +38,7 @@ packages() {
 
 python() {
     python3 -m venv --clear "$OUT/venv"
-    "$OUT/venv/bin/pip" install --quiet --disable-pip-version-check -r "$HERE/python/requirements.txt"
+    "$OUT/venv/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$HERE/python/requirements.txt"
 }
 
 javascript() {

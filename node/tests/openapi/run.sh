@@ -20,7 +20,7 @@ install_tools() {
     [[ $(cat "$HOME_OF_TOOLS/installed" 2>/dev/null) == "${TOOLS[*]}" ]] && return
     rm -rf "$HOME_OF_TOOLS"
     python3 -m venv "$HOME_OF_TOOLS" || fail "python3 has no venv: install python3-venv"
-    "$HOME_OF_TOOLS/bin/pip" install --quiet --disable-pip-version-check "${TOOLS[@]}"
+    "$HOME_OF_TOOLS/bin/pip" install --quiet --disable-pip-version-check --no-compile "${TOOLS[@]}"
     echo "${TOOLS[*]}" >"$HOME_OF_TOOLS/installed"
 }
 
@@ -50,6 +50,7 @@ start_nodes() {
     fail "the nodes did not become ready"
 }
 
+# shellcheck disable=SC2329 # The trap calls it.
 stop() {
     [[ ${#nodes[@]} -eq 0 ]] || kill "${nodes[@]}" 2>/dev/null || true
     wait
