@@ -21,7 +21,8 @@ fold_inner_crates() {
         folder=${manifest%/*}
         package=$(sed -n '0,/^name/s/^name = "\(.*\)"/\1/p' "$manifest")
         module=${package//-/_}
-        grep -q "^${package}[ .]" node/Cargo.toml || continue
+        # Optional crates serve only the command.
+        grep "^${package}[ .]" node/Cargo.toml | grep -qv optional || continue
         find "$folder/src" -name '*.rs' -exec sed -i "s/\bcrate::/$module::/g" {} +
         folded+=("$folder:$module")
         # A table of its own for its dependencies, under a condition that always holds.
