@@ -105,14 +105,14 @@ fn a_test_that_hangs_fails() {
 /// What only a build for the simulator has of the last release's API. `node/tests/released/api/` pins the rest.
 const _: () = {
     use shoal_sim::{
-        Outcome, ending,
+        Outcome, SimRedis, ending,
         evidence::Evidence,
         full,
         options::Options,
         queues, regions,
         report::Report,
         scenario::{self, Scenario},
-        scripts::{atomic, leases},
+        scripts::{Script, atomic, leases},
     };
     use std::{path::Path, process::ExitCode};
 
@@ -124,5 +124,12 @@ const _: () = {
     let _: fn(&Options, Option<&Path>, &str) -> ExitCode = queues::run;
     let _: fn(&Outcome, Option<&Path>, &str) -> ExitCode = ending::tell;
     let _: fn(fn(u64) -> Scenario) -> ExitCode = scenario::main;
+    let _ = |script: Option<&Script>, options: Options, mutant: Option<String>, page: Option<&Path>| {
+        let _: ExitCode = shoal_sim::run_and_tell(script, options, mutant, page, "", || ());
+    };
+    let _ = async |cluster: shoal_sim::SimCluster, lines: &[String]| {
+        let _: Vec<Result<shoal_proto::types::Output, String>> =
+            SimRedis::new(cluster).pipeline(0, lines, Duration::ZERO).await;
+    };
     let _: fn(Report, Evidence) -> Outcome = |report, evidence| Outcome { report, evidence };
 };

@@ -5,7 +5,7 @@ use crate::upgrades::{LAST_RELEASE, command_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn a_region_of_0ac8feb_exchanges_changes_with_one_of_today() {
+async fn a_region_of_6411937_exchanges_changes_with_one_of_today() {
     let folder = tempfile::tempdir().unwrap();
     let mut eu = Region::new(1, SMALL);
     let mut us = beside(&eu, "us", SMALL);

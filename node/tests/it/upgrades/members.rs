@@ -1,6 +1,6 @@
 //! Members come and go while some of them run the last release.
 
-use super::{LAST_RELEASE, command_of};
+use super::{LAST_RELEASE, RELEASE_WITH_LEVELS, command_of};
 use crate::{
     members::processes::Processes,
     support::{
@@ -46,13 +46,6 @@ async fn nodes_of_both_releases_join_and_leave_and_a_dead_one_is_removed() {
     }
     let load = Load::start(&[processes.listen[0].resp, processes.listen[2].resp], 4, 3);
     load.goes_on().await;
-    let upgraded = processes.listen[2].grpc.to_string();
-    eventually("edits at ONE are refused", async || {
-        let said = run(&["level", "set", "--database", "0", "--async", "--node", &upgraded], b"").await;
-        assert_ne!(said.code, Some(0), "{}", said.text());
-        said.stderr.contains("runs an older one")
-    })
-    .await;
 
     change(&processes, 0, "join", 3).await;
     change(&processes, 2, "join", 4).await;
@@ -70,4 +63,23 @@ async fn nodes_of_both_releases_join_and_leave_and_a_dead_one_is_removed() {
             cell.read(&mut client).await.unwrap();
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn edits_at_one_are_refused_while_a_member_runs_0ac8feb() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut processes =
+        Processes::start_by(&command_of(RELEASE_WITH_LEVELS, &folder), 3, 0, ["--vnodes", "64"]);
+    processes.all_ready().await;
+    processes.running[2].kill();
+    processes.running[2] = processes.serve(2);
+    processes.ready(2).await;
+    let upgraded = processes.listen[2].grpc.to_string();
+    eventually("edits at ONE are refused", async || {
+        let said = run(&["level", "set", "--database", "0", "--async", "--node", &upgraded], b"").await;
+        assert_ne!(said.code, Some(0), "{}", said.text());
+        said.stderr.contains("runs an older one")
+    })
+    .await;
 }

@@ -31,7 +31,9 @@ const FIRST_RELEASE: &str = "fefa150";
 const RELEASE_WITH_EDITS: &str = "a29bb7a";
 /// 0.1.1, the last with peer protocol 3.
 const RELEASE_WITH_STREAMS: &str = "25a8092";
-pub(crate) const LAST_RELEASE: &str = "0ac8feb";
+/// 0.1.2, the last without edits at ONE and commands over gRPC.
+const RELEASE_WITH_LEVELS: &str = "0ac8feb";
+pub(crate) const LAST_RELEASE: &str = "6411937";
 
 /// A file of a release.
 fn released(name: &str) -> PathBuf {
@@ -110,7 +112,7 @@ async fn a_node_that_skips_0_1_1_is_refused_and_both_sides_log_the_way() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn calls_reach_a_node_of_0ac8feb_and_come_from_it() {
+async fn calls_reach_a_node_of_6411937_and_come_from_it() {
     calls_cross(LAST_RELEASE).await;
 }
 

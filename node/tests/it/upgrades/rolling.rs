@@ -32,7 +32,7 @@ struct Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn no_request_fails_through_an_upgrade_from_0ac8feb_and_back() {
+async fn no_request_fails_through_an_upgrade_from_6411937_and_back() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);

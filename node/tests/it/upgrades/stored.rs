@@ -1,6 +1,9 @@
 //! Today's nodes open what the releases have stored: state files, snapshots and backups.
 
-use super::{FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, RELEASE_WITH_STREAMS, command_of, released};
+use super::{
+    FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, RELEASE_WITH_LEVELS, RELEASE_WITH_STREAMS, command_of,
+    released,
+};
 use crate::{
     members::processes::serve,
     protocols::databases::{ask, check},
@@ -21,7 +24,7 @@ use tempfile::TempDir;
 /// When the keys and fields with an expiry expire, in Unix time.
 const EXPIRY: u64 = 4_000_000_000;
 const OPTIONS: [&str; 4] = ["--max-memory", "64MiB", "--request-timeout", "20s"];
-/// The values of 0ac8feb fit this memory only while they stay compressed.
+/// The values of 0ac8feb and 6411937 fit this memory only while they stay compressed.
 const TIGHT_OPTIONS: [&str; 4] = ["--max-memory", "32MiB", "--request-timeout", "20s"];
 
 #[tokio::test]
@@ -66,11 +69,27 @@ async fn the_state_and_snapshots_of_25a8092_open_whole() {
     check_data_of_25a8092(&listen[0], "QUORUM", 0).await;
 }
 
-/// Then a node of the release rebuilds all of it from today's nodes, and one of today beside that node.
 #[tokio::test]
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
 async fn the_state_and_snapshots_of_0ac8feb_open_whole() {
     if !in_own_network("upgrades::stored::the_state_and_snapshots_of_0ac8feb_open_whole") {
+        return;
+    }
+    let folder = unpack(RELEASE_WITH_LEVELS);
+    let (listen, nodes) = start_nodes(folder.path(), TIGHT_OPTIONS).await;
+    for (node, process) in listen.iter().zip(&nodes) {
+        eventually("it has its snapshot", async || process.stderr().contains("snapshot restored")).await;
+        check_state_of_25a8092(node).await;
+        assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM", "shop QUORUM QUORUM"]);
+    }
+    check_data_of_0ac8feb(&listen[0], "ONE", 0).await;
+}
+
+/// Then a node of the release rebuilds all of it from today's nodes, and one of today beside that node.
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_state_and_snapshots_of_6411937_open_whole() {
+    if !in_own_network("upgrades::stored::the_state_and_snapshots_of_6411937_open_whole") {
         return;
     }
     let folder = unpack(LAST_RELEASE);
@@ -78,9 +97,9 @@ async fn the_state_and_snapshots_of_0ac8feb_open_whole() {
     for (node, process) in listen.iter().zip(&nodes) {
         eventually("it has its snapshot", async || process.stderr().contains("snapshot restored")).await;
         check_state_of_25a8092(node).await;
-        assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM", "shop QUORUM QUORUM"]);
+        assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM", "4 ONE ONE ONE ONE", "shop QUORUM QUORUM"]);
     }
-    check_data_of_0ac8feb(&listen[0], "ONE").await;
+    check_data_of_6411937(&listen[0], "ONE").await;
     for (i, program) in
         [(1, command_of(LAST_RELEASE, &folder).into()), (2, child::shoal().get_program().to_owned())]
     {
@@ -91,7 +110,7 @@ async fn the_state_and_snapshots_of_0ac8feb_open_whole() {
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
         nodes[i] = Process::start(format!("node {i}"), &mut command);
         ready(&listen[i]).await;
-        check_data_of_0ac8feb(&listen[i], "ONE").await;
+        check_data_of_6411937(&listen[i], "ONE").await;
     }
 }
 
@@ -107,6 +126,14 @@ async fn the_flash_of_25a8092_opens_whole() {
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
 async fn the_flash_of_0ac8feb_opens_whole() {
     if in_own_network("upgrades::stored::the_flash_of_0ac8feb_opens_whole") {
+        check_flash(RELEASE_WITH_LEVELS).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_flash_of_6411937_opens_whole() {
+    if in_own_network("upgrades::stored::the_flash_of_6411937_opens_whole") {
         check_flash(LAST_RELEASE).await;
     }
 }
@@ -158,10 +185,19 @@ async fn the_backup_of_25a8092_restores_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_backup_of_0ac8feb_restores_whole() {
+    let cluster = restore(RELEASE_WITH_LEVELS).await;
+    let node = &cluster.nodes[0].config.listen;
+    check_data_of_0ac8feb(node, "QUORUM", 0).await;
+    assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn the_backup_of_6411937_restores_whole() {
     let cluster = restore(LAST_RELEASE).await;
     let node = &cluster.nodes[0].config.listen;
-    check_data_of_0ac8feb(node, "QUORUM").await;
-    assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM"]);
+    check_data_of_6411937(node, "QUORUM").await;
+    assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM", "4 ONE ONE ONE ONE"]);
 }
 
 async fn restore(release: &str) -> TestCluster {
@@ -232,8 +268,22 @@ async fn check_keys_of_fefa150(client: &mut MultiplexedConnection) {
     }
 }
 
-async fn check_data_of_0ac8feb(node: &ListenAddresses, level: &str) {
-    check_data_of_25a8092(node, level, 3_002).await;
+async fn check_data_of_6411937(node: &ListenAddresses, level: &str) {
+    check_data_of_0ac8feb(node, level, 100).await;
+    assert_eq!(listed("namespace", "views:", node.grpc).await["edit"], "ONE");
+    let client = &mut connect(node.resp).await;
+    check(client, &format!("CL {level}"), "OK").await;
+    check_values(client, (0..100).map(|n| (format!("views:{n}"), "3".into()))).await;
+    check(client, "SELECT 4", "OK").await;
+    let (jobs, tally): (Vec<usize>, BTreeMap<usize, usize>) =
+        redis::pipe().lrange("jobs", 0, -1).hgetall("tally").query_async(client).await.unwrap();
+    assert!(jobs.into_iter().eq(500..2_000));
+    assert_eq!(tally, (0..10).map(|field| (field, 200)).collect());
+}
+
+/// Database 0 has `further` keys beside them.
+async fn check_data_of_0ac8feb(node: &ListenAddresses, level: &str, further: usize) {
+    check_data_of_25a8092(node, level, 3_002 + further).await;
     let client = &mut connect(node.resp).await;
     check(client, &format!("CL {level}"), "OK").await;
     check_values(
@@ -315,12 +365,14 @@ async fn check_namespace_of_a29bb7a(node: SocketAddr) {
     assert_eq!(["prefix", "read", "write"].map(|field| &namespace[field]), ["session:", "QUORUM", "QUORUM"]);
 }
 
-/// Each user and database that has levels, with those of its reads and writes.
+/// Each user and database that has levels, with those of its reads, writes, edits and misses.
 async fn levels(node: SocketAddr) -> Vec<String> {
     let list = child::run(&["level", "list", "--json", "--node", &node.to_string()], b"").await.json();
     let line = |it: &Value| {
         let holder = if it["user"].is_null() { &it["database"] } else { &it["user"] };
-        format!("{holder} {} {}", it["read"], it["write"]).replace('"', "")
+        let levels =
+            Vec::from_iter(["read", "write", "edit", "miss"].iter().filter_map(|of| it[of].as_str()));
+        format!("{holder} {}", levels.join(" ")).replace('"', "")
     };
     let mut lines = Vec::from_iter(list.as_array().unwrap().iter().map(line));
     lines.sort();
