@@ -313,12 +313,18 @@ def pin_trait(types: Types, item: Json, path: str) -> list[str]:
         inputs = (f"{'self' if name == 'self' else '_'}: {types.type(it)}" for name, it in inner["sig"]["inputs"])
         output = f" -> {types.type(inner['sig']['output'])}" if inner["sig"]["output"] else ""
         line = f"fn {name}{generics}({', '.join(inputs)}){output}{where} {{ inferred() }}"
+        # No program can override a method whose types it cannot name.
+        if HOLE in line and inner["has_body"]:
+            continue
         (provided if inner["has_body"] else required).append(line)
     has_types = any(line.startswith("type") for line in required)
     where = listed([f"Self: {types.bounds(it['bounds'])}"] if it["bounds"] else [], " where ")
-    lines = [f"fn _object(_: &dyn «{path}») {{}}"] if it["is_dyn_compatible"] and not has_types else []
+    own = parameters(it["generics"])
+    arguments = listed(own, "<", ">")
+    trait = f"«{path}»{arguments}"
+    lines = [f"fn _object{arguments}(_: &dyn {trait}) {{}}"] if it["is_dyn_compatible"] and not has_types else []
     for name, members in [("Required", required)] + [("All", required + provided)] * bool(provided):
-        head = f"impl<T{f': «{path}»' * has_types}> «{path}» for {name}<T>{where} {{"
+        head = f"impl<T{f': {trait}' * has_types}{listed(own, ', ')}> {trait} for {name}<T>{where} {{"
         lines += [f"struct {name}<T>(T);", head, *indented(members), "}"]
     return lines
 
