@@ -24,6 +24,8 @@ pub mod model;
 #[cfg(test)]
 mod recovery;
 #[cfg(test)]
+mod refetch;
+#[cfg(test)]
 mod refill;
 pub mod regions;
 #[cfg(test)]
