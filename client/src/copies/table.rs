@@ -18,6 +18,11 @@ const HOT_FOR: Duration = Duration::from_secs(10);
 /// How long after a write other nodes may still serve what it replaced.
 const PINNED_FOR: Duration = MAX_KEEP.saturating_mul(2);
 
+/// Owners would evict a key whose reads they never see. So after this many hits one read goes to a node, and tells of them...
+const REPORTED_HITS: u32 = 128;
+/// ...once the copy has this age.
+const REPORTED_AFTER: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(super) struct Table {
     slots: BTreeMap<Bytes, Slot>,
@@ -121,8 +126,11 @@ impl Table {
                 && [kept.level, reached].contains(&level)
                 && kept.validity.as_ref().is_none_or(|validity| validity.holds(now))
         })?;
+        if slot.hits >= REPORTED_HITS && now >= kept.sent + REPORTED_AFTER && slot.fetching.is_none() {
+            return None;
+        }
         slot.was_used = true;
-        slot.hits = slot.hits.saturating_add(kept.validity.is_none().into());
+        slot.hits = slot.hits.saturating_add(1);
         let mut found = kept.found.clone();
         found.outcome.ttl = found.outcome.ttl.map(|ttl| ttl.saturating_sub(now.duration_since(kept.sent)));
         (found.outcome.asked, found.outcome.answered) = (0, 0);

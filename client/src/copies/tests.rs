@@ -121,3 +121,14 @@ fn a_read_spreads_only_where_it_cannot_miss_an_own_write() {
     rig.table().written(b"k", None, rig.at(4_000));
     assert_eq!([spreads(7, 4_000), spreads(7, 6_000)], [false, true]);
 }
+
+#[test]
+fn one_read_reports_the_hits_of_a_near_cache_while_the_others_keep_hitting() {
+    let mut rig = Rig::near();
+    rig.table().track(10_000, Duration::from_secs(60));
+    rig.fetch(b"k", 0, |_| ());
+    [1_900, 3_800].into_iter().for_each(|ms| rig.receive("other", false, ms));
+    assert!((0..200).all(|_| rig.has(b"k", 4_999)));
+    assert!(!rig.has(b"k", 5_000));
+    assert_eq!(rig.fetch(b"k", 0, |rig| assert!(rig.has(b"k", 5_000))), 200);
+}
