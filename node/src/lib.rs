@@ -93,6 +93,7 @@ mod request;
 mod request_log;
 pub mod ring;
 pub mod runtime_config;
+mod second_copies;
 mod snapshot;
 pub mod store;
 mod tasks;

@@ -34,6 +34,7 @@ pub use shoal_commands::limits::{
 
 use std::time::Duration;
 
+pub(crate) use shoal_store::limits::LOCKS_PERCENT;
 pub use shoal_store::limits::{
     FLASH_SEGMENT_BYTES, REGION_OVERDUE_STEPS, REGION_SAMPLE_USES, SMALL_COLLECTION_BYTES, STORE_SHARD_BYTES,
     STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET,
@@ -568,6 +569,20 @@ pub const REBUILD_SOURCES: usize = 2;
 pub const WARM_UP_SAMPLE: usize = 256;
 /// An entry that a warm-up only examines counts as so many bytes of its page. It costs nearly as much time as one that is sent.
 pub const WARM_UP_EXAMINED_BYTES: usize = 128;
+/// The popular keys in one report to a partner.
+pub(crate) const REPORTED_KEYS: usize = 2048;
+/// The sampled hits about which the other owners are asked at once.
+pub(crate) const REPORTED_SAMPLES: usize = 64;
+/// The reports whose keys a node refetches at once.
+pub(crate) const REFETCHES: usize = 16;
+/// One page of a refetch has at most so many keys...
+pub(crate) const REFETCH_KEYS: usize = 256;
+/// ...and so many bytes, or else one value.
+pub(crate) const REFETCH_PAGE_BYTES: usize = 128 * 1024;
+/// The bytes a second that a node refetches after reports, for each of its cores.
+pub(crate) const REFETCH_RATE: usize = 8 * 1024 * 1024;
+/// A smaller value counts as so many bytes, for the processor time that it takes.
+pub(crate) const REFETCH_LEAST_BYTES: usize = 2048;
 /// Vnodes in one step of a pass of anti-entropy.
 pub const ROUND_VNODES: usize = 1_024;
 /// The most keys in one page of a list, and in one question for entries.

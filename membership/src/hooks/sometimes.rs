@@ -52,6 +52,7 @@ pub const SITUATIONS: &[&str] = &[
     "peer spoke an older protocol",
     "pending entry claimed",
     "pipeline answered on a lasting connection",
+    "popular value refetched",
     "quorum unavailable",
     "read asked another in place of a late owner",
     "read confirmed in a batch",

@@ -62,7 +62,7 @@ mod workspace;
 pub use collection::typed as collections;
 pub use digest::digest;
 pub use error::{CROSS_SLOT, NOT_ONE_SLOT, OUT_OF_TIME, ProgramError, REBUILDING, TOO_MUCH, WRONG_TYPE};
-pub use typed::Typed;
+pub use typed::{Typed, is_out_of_memory};
 pub use word::is;
 pub use workspace::{Cell, Item, TimeLimit, Workspace};
 

@@ -1,6 +1,7 @@
 //! Locks that expire. A held lock is the value `lock:<fencing token>`.
 //!
-//! The token comes from the round's ballot, not from the value, so it grows even after an expiry, an eviction or a flush.
+//! The token comes from the round's ballot, not from the value, so it grows even after an expiry or a flush. The store
+//! knows a lock by its value, and does not evict it.
 
 use crate::{
     Item, ProgramError, Typed, Workspace, flag, limits,
@@ -14,7 +15,7 @@ use std::time::Duration;
 const ACQUIRE: &str = "SHOAL.LOCK";
 const RENEW: &str = "SHOAL.RENEW";
 const RELEASE: &str = "SHOAL.UNLOCK";
-const PREFIX: &str = "lock:";
+const PREFIX: &str = Value::LOCK_PREFIX;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::write(ACQUIRE, 3, Event::SET, run_acquire)

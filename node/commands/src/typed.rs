@@ -32,6 +32,12 @@ impl<T> Typed<T> {
     }
 }
 
+/// Whether the leader has refused a program for lack of memory, and not for its arguments or its key's value.
+#[must_use]
+pub fn is_out_of_memory(output: &Output) -> bool {
+    matches!(output, Output::Error(line) if line.starts_with("OOM "))
+}
+
 /// A number as an argument.
 pub(crate) fn decimal(number: impl ToString) -> Bytes {
     number.to_string().into()

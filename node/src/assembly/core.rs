@@ -20,6 +20,7 @@ use crate::{
     replica::{Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
     ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
     runtime_config::RuntimeConfig,
+    second_copies,
     timekeeper::Timekeeper,
     workers::{Worker, Workers},
 };
@@ -206,6 +207,10 @@ impl Core {
             Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))
                 .with_backlog(hints, |hints| hints.size().0)
                 .in_background(),
+            Worker::new(
+                "second-copies",
+                second_copies::run(replicas.clone(), metrics.clone(), shutdown.clone()),
+            ),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
             Worker::new("pauses", coordinator.clone().watch_pauses(shutdown.clone())),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),

@@ -11,6 +11,7 @@ use crate::{
     limits,
     replica::LocalReplica,
     runtime_config::RuntimeConfig,
+    second_copies,
     snapshot::{self, KnownTime},
     tasks::Tasks,
 };
@@ -198,11 +199,12 @@ impl RunningNode {
         }
     }
 
-    /// Stops: clients are told where to go, frontends close, requests in progress are answered, stalled clients are cut off, hints
+    /// Stops: clients are told where to go, popular keys are handed over, frontends close, requests in progress are answered, stalled clients are cut off, hints
     /// are handed over, workers end, gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
         self.announce_restart().await;
         self.resp.announce_stop().await;
+        second_copies::before_stop(&self.core.replicas).await;
         self.resign().await;
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);

@@ -10,10 +10,10 @@ use super::{
 };
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{LocalStatus, NodeReport, NodeStatus};
+use shoal_client::{LocalStatus, NodeReport, NodeStatus, TierStats};
 use shoal_membership::cluster_time::DISAGREEMENT;
 use shoal_node::diagnosis::{Diagnosis, names};
-use std::{process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 /// `shoal status`.
 #[derive(Debug, Args)]
@@ -63,6 +63,9 @@ struct Cluster<'a> {
     /// The nodes that have flash or compressed values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tiers: Vec<Tiers>,
+    /// By node, the share of recent hits that its loss would turn into misses. Absent until the cluster evicts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    hits_at_risk: BTreeMap<String, f64>,
 }
 
 #[derive(Serialize)]
@@ -127,8 +130,7 @@ impl Status {
         let (status, activity) = remote.status_and_activity().await?;
         let single_slot_databases = database::list(&remote).await?;
         let client = remote.client();
-        let (tiers, settings) =
-            (tiers::describe(client.tiers().await?), super::level::all_settings(client).await?);
+        let (tiers, settings) = (client.tiers().await?, super::level::all_settings(client).await?);
         let keys_without_quorum_ratio = diagnosis::keys_without_quorum(client, &activity).await?;
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
@@ -141,7 +143,8 @@ impl Status {
             workers,
             regions,
             single_slot_databases,
-            tiers,
+            hits_at_risk: TierStats::hits_at_risk(&tiers),
+            tiers: tiers::describe(tiers),
             namespaces: namespace::describe(&status.namespaces, settings),
             ..Cluster::from(&status)
         };
@@ -180,6 +183,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
             tiers: Vec::new(),
+            hits_at_risk: BTreeMap::new(),
             change: None,
         }
     }
@@ -288,6 +292,13 @@ impl Cluster<'_> {
             Vec::from_iter(self.nodes.iter().filter(|it| it.is_gone()).map(|it| it.node_id.to_owned()));
         if !gone.is_empty() {
             output::line(format!("gone, and owning no keys: {}", names(&gone)))?;
+        }
+        if !self.hits_at_risk.is_empty() {
+            let row = |(node, share): (&String, &f64)| vec![node.clone(), format!("{:.1} %", 100.0 * share)];
+            output::table(
+                &["node", "hits that would miss without it"],
+                &Vec::from_iter(self.hits_at_risk.iter().map(row)),
+            )?;
         }
         tiers::print(&self.tiers)?;
         database::print(&self.single_slot_databases)?;

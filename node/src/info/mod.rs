@@ -50,7 +50,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
-use shoal_peer::message::{Period, Symptoms};
+use shoal_peer::message::{GetTierStats, Period, Symptoms};
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -79,7 +79,7 @@ pub(crate) struct NodeFacts {
     undialled: Mutex<Option<String>>,
     survey: Survey<BTreeMap<NodeId, NodeReport>>,
     gateways: Survey<BTreeMap<NodeId, NodeReport>>,
-    tiers: Survey<BTreeMap<NodeId, TierStats>>,
+    tiers: Survey<Vec<(NodeId, TierStats)>>,
     symptoms: Survey<Vec<(NodeId, Symptoms)>>,
     traffic: Survey<Vec<(NodeId, Bytes)>>,
     periods: Survey<Vec<(NodeId, Vec<Period>)>>,
@@ -175,6 +175,7 @@ impl NodeFacts {
             outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
             let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
             self.parts.hot.update(now.duration_since(before));
+            self.parts.hot.hashes().into_iter().for_each(|hash| self.parts.local.store.note_hot(hash));
             // Clients that keep a hot key ask for it too rarely to be sampled.
             for key in self.parts.hot.keys() {
                 if hot_keys.iter().all(|hot| hot.key != key) {
@@ -373,9 +374,9 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {
-        let (me, others) = self.me_and_others();
-        let asked = self.tiers.answers(tiers::ask(self.parts.peers.clone(), others));
-        let own = move || (me, self.parts.local.store.tier_stats());
+        let (me, others) = (self.parts.cluster.me().node_id, self.living_others(|_| true));
+        let asked = self.tiers.answers(survey::call_each(self.parts.peers.clone(), others, GetTierStats));
+        let own = move || (me, self.parts.local.tier_stats());
         asked.map(|others| others.into_iter().chain([own()]).collect()).boxed()
     }
 

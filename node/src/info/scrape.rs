@@ -18,7 +18,8 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         store(parts, stats),
         evictions(&parts.local.store),
         shards(&parts.local.store.shard_stats()),
-        super::tiers::families(&parts.local.store.tier_stats()),
+        super::tiers::families(&parts.local.tier_stats()),
+        refetches(parts),
         parts.quotas.families(),
         hints(stats),
         leases(parts),
@@ -167,13 +168,24 @@ fn store(parts: &Parts, node: &NodeStats) -> Vec<Family> {
     ]
 }
 
+fn refetches(parts: &Parts) -> Vec<Family> {
+    let (values, bytes) = parts.local.vnodes.popularity.refetched();
+    vec![
+        Family::counter(
+            "refetched_values",
+            "Popular values that this node has fetched again from another owner",
+        )
+        .value(values),
+        Family::counter("refetched_bytes", "Bytes that it has received for that").value(bytes),
+    ]
+}
+
 /// How the store chose what to give up.
 fn evictions(store: &Store) -> Vec<Family> {
     let stats = store.stats();
     let (share, density) = store.window();
-    let lists =
-        store.memory_policy().lists().iter().map(|(list, name)| (*name, stats.evictions_by_list[*list]));
-    let lists: Vec<_> = lists.collect();
+    let lists = store.memory_policy().lists().iter().copied().chain(store.memory_policy().lists_of_copies());
+    let lists: Vec<_> = lists.map(|(list, name)| (name, stats.evictions_by_list[list])).collect();
     let needs = [
         ("values", stats.evictions_for.values),
         ("markers", stats.evictions_for.markers),

@@ -1,27 +1,7 @@
-//! The numbers of compression and flash: this node's as metrics, and those of all nodes.
+//! The metrics of compression and flash, and of where hits lay.
 
-use crate::{
-    limits,
-    metrics::{Family, Value},
-    replica::Peers,
-};
-use futures::future::join_all;
-use shoal_peer::message::GetTierStats;
-use shoal_proto::types::{NodeId, TierStats};
-use std::{collections::BTreeMap, sync::Arc};
-
-/// Those of `nodes` that answer in time.
-pub(super) async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> BTreeMap<NodeId, TierStats> {
-    let ask = async |node: NodeId| {
-        let stats = peers.ask(&node, GetTierStats, limits::REPORT_TIMEOUT).await.ok()?;
-        Some((node, stats))
-    };
-    join_all(nodes.into_iter().filter(|node| peers.is_up(node)).map(ask))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
-}
+use crate::metrics::{Family, Value};
+use shoal_proto::types::TierStats;
 
 pub(super) fn families(stats: &TierStats) -> Vec<Family> {
     let label = |name, value: &str| vec![(name, value.to_owned())];
@@ -29,6 +9,16 @@ pub(super) fn families(stats: &TierStats) -> Vec<Family> {
         Family::counter("store_tier_hits", "Reads of this node's copies that found a value, by where it lay")
             .labelled(label("tier", "memory"), stats.memory_hits)
             .labelled(label("tier", "flash"), stats.flash_hits),
+        Family::gauge(
+            "recent_hits",
+            "Hits of this node's clients in a cluster that evicts; each counts half after 20 s",
+        )
+        .value(stats.recent_hits),
+        Family::gauge(
+            "recent_sole_hits",
+            "Hits on values that only this node holds, estimated and counted alike",
+        )
+        .value(stats.recent_sole_hits),
         Family::gauge("compressed_entries", "Compressed values in memory").value(stats.compressed_entries),
         Family::gauge("compressed_plain_bytes", "Their bytes before compression")
             .value(stats.compressed_plain_bytes),

@@ -355,6 +355,14 @@ impl Scanner {
                     answered += 1;
                 }
             }
+            if self.replicas.local.vnodes.popularity.cluster_evicts() {
+                // Any owner may be alone with a key that reads still find.
+                for other in others.filter(|other| view.member(**other).live && !view.is_slow(**other)) {
+                    if let Some(more) = self.list(view, *other, listed, cursor.vnode, after).await {
+                        page.merge(more, view, listed.keyspace);
+                    }
+                }
+            }
             let next = match page.end {
                 (vnode, u64::MAX) => following(view, vnode),
                 (vnode, hash) => within(view, vnode, owner, hash),

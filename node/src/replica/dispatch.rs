@@ -144,7 +144,11 @@ impl LocalReplica {
             Request::CountKeys(_) => {
                 Reply::CountKeys(self.store.keyspace_sizes().map(|it| it.entries).into())
             }
-            Request::GetTierStats(_) => Reply::GetTierStats(self.store.tier_stats()),
+            Request::GetTierStats(_) => Reply::GetTierStats(self.tier_stats()),
+            Request::AnnounceEviction(_) => {
+                self.vnodes.popularity.note_eviction();
+                Reply::AnnounceEviction(())
+            }
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
             Request::GetAbsent(_) => {

@@ -14,6 +14,7 @@
 //! `flush` and `listing` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
 //! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
+//! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
 //! `lag` knows where this node's copy may lack an edit that it has coordinated.
 
 mod absentees;
@@ -30,12 +31,15 @@ mod outcomes;
 mod paxos;
 mod peers;
 mod plain_writes;
+mod popular;
 mod postponed;
 mod query;
+mod refetch;
 mod regions;
 mod repair;
 mod room;
 mod server;
+mod sole_hits;
 pub mod stamp;
 mod starts;
 mod transfer;

@@ -148,6 +148,10 @@ pub(crate) trait Coordinates: Send + Sync {
 }
 
 impl Parts {
+    fn replicas(&self) -> Replicas {
+        Replicas { local: self.local.clone(), peers: self.peers.clone() }
+    }
+
     /// Fetches the long collections of a request, and answers it then.
     fn answer_filled(
         &self,
@@ -160,8 +164,7 @@ impl Parts {
         };
         let (parts, stamp, peer) = (self.clone(), stamp.cloned(), received.peer.clone());
         tokio::spawn(async move {
-            let replicas = Replicas { local: parts.local.clone(), peers: parts.peers.clone() };
-            let filled = replicas.fill_request(&mut op, Some(&peer)).await;
+            let filled = parts.replicas().fill_request(&mut op, Some(&peer)).await;
             // A request that brings values reads none.
             let handle = |()| parts.handle(stamp.as_ref(), op).map_err(|_| Refusal::Overloaded);
             done.call(Ok(filled.and_then(handle).unwrap_or_else(ReplicaAnswer::Refused)));
@@ -304,8 +307,8 @@ impl Handler for Parts {
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
-            AnnounceStop, CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, KeepPop, ListChanges,
-            OpenUndoLog, ReadUndoLog,
+            AnnounceStop, CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, HandOverPopular,
+            KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
@@ -332,6 +335,19 @@ impl Handler for Parts {
                 let page =
                     async move { Reply::ListChanges(local.repair_source().list_changes(&peer, &call)) };
                 return Served::Later(self.in_background(page));
+            }
+            (ReportHits(report), _) => Some(Reply::ReportHits(self.replicas().take_report(peer, report))),
+            (HandOverPopular(call), _) => {
+                let (replicas, peer) = (self.replicas(), peer.clone());
+                let taken =
+                    async move { Reply::HandOverPopular(replicas.inherit_popular(&peer, call.keys).await) };
+                return Served::Later(self.in_background(taken));
+            }
+            (Refetch(call), _) => {
+                let local = self.local.clone();
+                return Served::Later(
+                    self.in_background(async move { Reply::Refetch(local.serve_refetch(call).await) }),
+                );
             }
             (request, _) => {
                 self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(peer, &request))

@@ -1,6 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{lag::Lag, paxos::Lanes, room::Standing};
+use super::{lag::Lag, paxos::Lanes, popular::Popularity, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -28,6 +28,7 @@ pub struct VnodeStates {
     orphaned: Mutex<BTreeSet<Vnode>>,
     /// No other lock is taken under it.
     pub(crate) standing: Mutex<Standing>,
+    pub(crate) popularity: Popularity,
     pub(super) lanes: Lanes,
     pub(crate) lag: Lag,
     is_stopping: AtomicBool,
@@ -55,6 +56,7 @@ impl VnodeStates {
             unchecked: Mutex::default(),
             orphaned: Mutex::default(),
             standing: Mutex::default(),
+            popularity: Popularity::new(),
         }
     }
 

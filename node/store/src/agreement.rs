@@ -24,15 +24,45 @@ pub(crate) struct Agreement {
     pub(crate) retention: OnceLock<regions::Retention>,
     /// The shards whose guarded tombstones exceed their room.
     crowded_shards: AtomicIsize,
+    /// The shards whose locks have reached their share.
+    shards_full_of_locks: AtomicIsize,
     may_have_evicted: AtomicBool,
+    evicts_shared_keys: AtomicBool,
     /// See [`Store::is_whole`].
     has_gaps: AtomicBool,
+    /// By vnode, whether another owner keeps its cold keys.
+    other_homes: Box<[AtomicBool]>,
 }
 
 impl Agreement {
-    pub(crate) fn new(marks: Marks, digests: Digests) -> Self {
-        let (crowded_shards, may_have_evicted, has_gaps) = Default::default();
-        Self { marks, digests, retention: OnceLock::new(), crowded_shards, may_have_evicted, has_gaps }
+    pub(crate) fn new(vnodes: u16, digests: Digests) -> Self {
+        let (crowded_shards, shards_full_of_locks, may_have_evicted, evicts_shared_keys, has_gaps) =
+            Default::default();
+        let (marks, other_homes) =
+            (Marks::new(vnodes), (0..vnodes).map(|_| AtomicBool::new(false)).collect());
+        Self {
+            marks,
+            digests,
+            retention: OnceLock::new(),
+            crowded_shards,
+            shards_full_of_locks,
+            may_have_evicted,
+            evicts_shared_keys,
+            has_gaps,
+            other_homes,
+        }
+    }
+
+    pub(crate) fn set_homes(&self, has_other_home: impl Fn(Vnode) -> bool) {
+        self.other_homes
+            .iter()
+            .zip(0..)
+            .for_each(|(flag, vnode)| flag.store(has_other_home(Vnode(vnode)), Relaxed));
+    }
+
+    #[inline]
+    pub(crate) fn has_other_home(&self, vnode: Vnode) -> bool {
+        self.other_homes.get(usize::from(vnode.0)).is_some_and(|flag| flag.load(Relaxed))
     }
 
     #[inline]
@@ -44,6 +74,16 @@ impl Agreement {
     #[inline]
     pub(crate) fn note_gap(&self) {
         raise(&self.has_gaps);
+    }
+
+    #[inline]
+    pub(crate) fn note_shared_eviction(&self) {
+        raise(&self.evicts_shared_keys);
+    }
+
+    /// Counts a shard that has run out of room for locks, or has some again.
+    pub(crate) fn note_room_for_locks(&self, has_room: bool) {
+        self.shards_full_of_locks.fetch_add(if has_room { -1 } else { 1 }, Relaxed);
     }
 
     /// Counts a shard that has become crowded, or is so no longer.
@@ -107,6 +147,19 @@ impl Store {
     #[inline]
     pub fn may_have_evicted(&self) -> bool {
         self.agreement.may_have_evicted.load(Relaxed)
+    }
+
+    /// Whether it has run out of memory since it [shares its keys](Self::share_keys).
+    #[doc(hidden)]
+    pub fn evicts_shared_keys(&self) -> bool {
+        self.agreement.evicts_shared_keys.load(Relaxed)
+    }
+
+    /// Whether [`Self::admits_lock`] may refuse one. It waits for no shard.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_many_locks(&self) -> bool {
+        self.agreement.shards_full_of_locks.load(Relaxed) > 0
     }
 
     /// Whether it holds every value that any owner holds up to `confirmed`. Ask after the walk that relies on it. Other regions

@@ -327,7 +327,9 @@ impl Entries {
         let shape = self.shape(new, Some(at));
         let in_place =
             self.fits_slots_of(at, shape) && self.form(at).prefix_len() == 0 && new.form().prefix_len() == 0;
-        let to = if in_place { self.overwrite(at, new, shape) } else { self.write(new, shape)? };
+        let written = if in_place { None } else { Some(self.write(new, shape)?) };
+        self.count_spared(at, new.fields.vnode, u64::wrapping_sub);
+        let to = written.unwrap_or_else(|| self.overwrite(at, new, shape));
         self.index.note_change(new.fields.vnode, last_change(&new.fields.rank()));
         let head = self.arena.slot_mut(to);
         record::set_list_links(head, links);
@@ -336,6 +338,7 @@ impl Entries {
         if let Some(links) = wheel_links {
             self.ends.restore(&mut self.arena, Chain::Wheel, to, links);
         }
+        self.count_spared(to, new.fields.vnode, u64::wrapping_add);
         if in_place {
             return Some((to, None));
         }
@@ -348,8 +351,6 @@ impl Entries {
         for sum in [&mut self.sums[list], &mut self.all] {
             sum.bytes = sum.bytes + grown - weight;
         }
-        self.count_spared(at, new.fields.vnode, u64::wrapping_sub);
-        self.count_spared(to, new.fields.vnode, u64::wrapping_add);
         Some((to, Some(at)))
     }
 

@@ -64,6 +64,7 @@ mod class;
 mod cold;
 mod compaction;
 mod compression;
+mod copies;
 mod digest;
 mod entries;
 mod fault;
@@ -84,7 +85,9 @@ mod prefetch;
 mod prefixes;
 mod read_times;
 mod reads;
+mod recent_hits;
 mod record;
+mod refetch;
 mod regions;
 mod room;
 mod scan;
@@ -105,6 +108,7 @@ mod tests;
 
 pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
+pub use copies::Hits;
 pub use digest::Digest;
 pub use flash::{FlashConfig, FlashDevice, FlashFile, FlashState, Loads};
 pub use found::Found;
@@ -113,6 +117,7 @@ pub use holders::Holders;
 pub use list::{List, Wanted};
 pub use listener::Listener;
 pub use policy::{EvictionPolicy, MemoryPolicy};
+pub use refetch::Refetch;
 pub use shard::{Seen, Sight};
 pub use snapshot::{Compressed, Restore, RoomSince, SavedPage};
 #[doc(hidden)]
@@ -140,7 +145,6 @@ use std::{
     },
     time::Duration,
 };
-use watermarks::Marks;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Steps of compression after one write. They cover the largest value, so writes cannot outrun them.
@@ -224,7 +228,7 @@ impl Store {
         } = config;
         let count = shard_count(max_bytes);
         let digests = Digests::new(vnodes, Bucket::new(bucket));
-        let agreement = Arc::new(Agreement::new(Marks::new(vnodes), digests));
+        let agreement = Arc::new(Agreement::new(vnodes, digests));
         let common_bytes = (agreement.marks.bytes() + agreement.digests.bytes()) / count;
         let layout = Layout { vnodes, seed, common_bytes, shared_bits: count.ilog2(), policy };
         let limits = shard_limits(max_bytes / count, tombstone_share, tombstone_life);

@@ -97,3 +97,17 @@ pub(crate) const FLASH_PACE: Duration = Duration::from_millis(100);
 pub(crate) const FLASH_LOGGED_AGAIN: Duration = Duration::from_secs(60);
 /// A reader shares a string of so many pages. A shorter one is quicker to copy.
 pub(crate) const SHARED_PAGES: usize = 4;
+/// Extra copies keep this part of the memory, so that a new key has time to become popular without being fetched again.
+pub(crate) const EXTRA_PERCENT: u64 = 10;
+/// The most of the memory for popular values that the policy would have evicted.
+pub(crate) const POPULAR_PERCENT: u64 = 60;
+/// The table of recent hits takes at most one part in so many of a shard.
+pub(crate) const RECENT_HITS_PART: u64 = 128;
+/// The popular keys of a shard that wait to be reported. A further one is reported with a later hit.
+pub(crate) const HITS_WAITING: usize = 1024;
+/// For one hit in so many, the node finds out whether another owner holds the key.
+pub const HITS_SAMPLED: u64 = 61;
+/// The leader of a round refuses a new lock once held locks take this part of a shard...
+pub const LOCKS_PERCENT: u64 = 10;
+/// ...and an owner spares them up to this part.
+pub(crate) const KEPT_LOCKS_PERCENT: u64 = 50;

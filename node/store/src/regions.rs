@@ -179,7 +179,7 @@ impl Store {
                 self.lock_shard(*hash).invalidate(vnode, *hash, version.exported(), arrival, now)?;
             }
             Change::Forget(_, hash, version) => {
-                self.lock_shard(*hash).evict_through(vnode, *hash, version.tag)
+                self.lock_shard(*hash).evict_through(vnode, *hash, version.tag, now)
             }
             Change::Used(key) => self.used_elsewhere(vnode, key, limits::REGION_SAMPLE_USES, now),
         }

@@ -16,6 +16,12 @@ impl Store {
         !self.can_fill_up() || self.lock_shard(self.hash(key)).admits_growth(bytes, may_use_reserve)
     }
 
+    /// Whether the leader of a round may make `key` a held lock.
+    #[doc(hidden)]
+    pub fn admits_lock(&self, key: &Key) -> bool {
+        self.lock_shard(self.hash(key)).admits_lock()
+    }
+
     /// Whether each of `entries` is small enough for its shard, or for a loan. The loans that they end count as free.
     #[doc(hidden)]
     pub fn can_hold<'a>(&self, mut entries: impl Iterator<Item = &'a (Key, Entry)> + Clone) -> bool {

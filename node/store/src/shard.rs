@@ -2,10 +2,13 @@
 
 mod admission;
 mod cooling;
+mod copies;
 mod edited;
 mod eviction_records;
 mod imports;
 mod listing;
+mod locks;
+mod refetch;
 mod renewal;
 mod seen;
 mod snapshot;
@@ -43,7 +46,9 @@ use super::{
 };
 use admission::Allowance;
 use cooling::Cooling;
+use copies::Copies;
 use edited::Edited;
+use refetch::Refetches;
 use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
 };
@@ -106,6 +111,8 @@ pub(super) struct Shard {
     hits: u64,
     /// The uses since the policy's last sample.
     seen: Uses,
+    /// `None` while its keys have no other owner, and under a policy that does not go by use.
+    copies: Option<Copies>,
     limits: Limits,
     agreement: Arc<Agreement>,
     entries: Entries,
@@ -121,6 +128,7 @@ pub(super) struct Shard {
     pass: Pass,
     /// Guarded tombstones exceed their room.
     is_crowded: bool,
+    has_room_for_locks: bool,
     /// The shard's fixed overhead, in bytes.
     fixed: u64,
     /// The limit. After that was lowered, the shard's size, which later steps bring down.
@@ -134,6 +142,7 @@ pub(super) struct Shard {
     /// Values on flash that were read once.
     read_from_flash: History,
     edited: Edited,
+    refetches: Refetches,
     /// The bytes of victims that may still [stay](Shard::reprieve).
     reprieve: u64,
     /// The spared values that were dropped since this was last reported.
@@ -155,6 +164,7 @@ impl Shard {
         Self {
             hits: 0,
             seen: Uses::default(),
+            copies: None,
             limits,
             agreement,
             entries,
@@ -168,6 +178,7 @@ impl Shard {
             eviction_records: Sum::default(),
             pass: Pass::default(),
             is_crowded: false,
+            has_room_for_locks: true,
             fixed: FIXED + layout.common_bytes + counts,
             ceiling: limits.bytes,
             listening,
@@ -177,6 +188,7 @@ impl Shard {
             flash: None,
             read_from_flash: History::default(),
             edited: Edited::default(),
+            refetches: Refetches::default(),
             reprieve: 0,
             lost: Sum::default(),
         }
@@ -201,6 +213,7 @@ impl Shard {
     fn count_hit(&mut self, at: Loc, hash: u64, now: UnixMillis) {
         self.hits += 1;
         self.read_times.note(hash, now);
+        self.count_for_owners(at, hash);
         self.note_use(at, hash, 1);
         if record::is_cold(self.entries.head(at)) {
             self.note_compressed_hit(at, hash, now);
@@ -251,6 +264,7 @@ impl Shard {
         self.entries.prefetch_cell(vnode, hash);
         self.policy.prefetch(hash);
         self.read_times.prefetch(hash);
+        self.copies.iter().for_each(|copies| copies.recent.prefetch(hash));
     }
 
     /// Prefetches the key's use count.
@@ -267,6 +281,7 @@ impl Shard {
     #[inline]
     fn note_use(&mut self, at: Loc, hash: u64, times: u32) {
         self.seen.requests += 1;
+        self.promote(at, hash);
         self.policy.used(&mut self.entries, at, hash, times, &mut self.seen);
     }
 
@@ -310,6 +325,10 @@ impl Shard {
         let eviction_record =
             if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
         let known = found.or(eviction_record);
+        self.refetches.cancel(place.hash);
+        let is_late =
+            cause != Cause::Rebuild && self.refetches.has_overtaken(place.hash, entry.rank().stamp());
+        let holders = if is_late { Holders::Quorum } else { holders };
         let is_guarded = self.guard(place.vnode, known, &entry.rank(), holders);
         if let Some(at) = found {
             match self.compare(at, entry) {
@@ -350,7 +369,8 @@ impl Shard {
             return PutOutcome::Stored { was_live };
         }
         let body = Some(body).filter(|_| entry.value().is_some());
-        let new = new(place, entry.rank(), body, self.spared.includes(entry), is_guarded, now);
+        let is_spared = self.spared.includes(entry) || self.spares_lock(entry, found);
+        let new = new(place, entry.rank(), body, is_spared, is_guarded, now);
         if let Some(refused) = self.crowded_out(&new, known, cause) {
             return refused;
         }
@@ -464,6 +484,7 @@ impl Shard {
 
     /// Forgets entries of `vnode`, at most `budget` of them. Returns how many.
     pub(super) fn clear_vnode(&mut self, vnode: Vnode, budget: usize) -> usize {
+        self.refetches.cancel_all();
         let mut from = 0;
         for forgotten in 0..budget {
             let Some((_, at)) = self.entries.walk(vnode, from).next() else { return forgotten };
@@ -562,7 +583,8 @@ impl Shard {
     /// Bytes of everything.
     fn used(&self) -> u64 {
         let tables = self.read_times.bytes() + self.cooling.bytes() + self.read_from_flash.bytes();
-        self.entries.bytes() + self.policy.bytes() + tables + self.fixed
+        let for_copies = self.copies.as_ref().map_or(0, |it| it.recent.bytes()) + self.refetches.bytes();
+        self.entries.bytes() + self.policy.bytes() + tables + for_copies + self.fixed
     }
 
     /// Including stubs.
@@ -646,6 +668,7 @@ impl Shard {
         let list = match new.fields.kind {
             Kind::Value if new.is_spared => SPARED,
             Kind::Value if new.form() == Form::Stub => STUBS,
+            Kind::Value if let Some(list) = self.list_of_copy(new, cause) => list,
             Kind::Value => {
                 self.seen.requests += u64::from(cause == Cause::User);
                 self.policy.list_of_new(new.hash, cause == Cause::User)
@@ -745,10 +768,9 @@ impl Shard {
     /// the rest.
     fn shed(&mut self, budget: usize, need: Need) {
         self.shed_tombstones();
+        self.note_locks();
         let mut capacity = self.capacity();
-        let beside_stubs =
-            |shard: &Self, capacity: u64| capacity.saturating_sub(shard.entries.sum(STUBS).bytes);
-        let for_policy = beside_stubs(self, capacity);
+        let for_policy = self.capacity_of_policy(capacity);
         self.policy.settle(&mut self.entries, for_policy);
         let mut done = 0;
         loop {
@@ -757,15 +779,15 @@ impl Shard {
                 break;
             }
             done += 1;
-            let for_policy = beside_stubs(self, capacity);
             if let Some(at) = self.surplus_stub() {
                 self.evict_stub(at);
             } else {
-                let Some((at, hash)) = self.victim(for_policy, excess, done == 1) else {
+                let Some((at, hash)) = self.victim(capacity, excess, done == 1) else {
                     break;
                 };
                 // After one lap, the policy has no other victim to offer.
-                let stays = done as u64 <= self.entries.in_memory().count && self.reprieve(at);
+                let stays = done as u64 <= self.entries.in_memory().count
+                    && (self.keep_popular(at, hash) || self.reprieve(at));
                 if !stays && !self.spill(at, hash) {
                     self.evict_for(need, at, hash);
                 }
@@ -794,6 +816,7 @@ impl Shard {
 
     /// The same for a caller that has read its fields, and the hash of its key.
     fn remove_read(&mut self, at: Loc, fields: &Fields, hash: u64) {
+        self.refetches.cancel(hash);
         self.agreement.marks.note_dropped(fields.vnode, fields.rank().stamp());
         self.displace(at, fields.vnode, hash);
     }

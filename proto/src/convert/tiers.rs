@@ -34,7 +34,9 @@ convert!(
     flash_reads,
     flash_read_nanos,
     flash_read_errors,
-    flash_write_errors
+    flash_write_errors,
+    recent_hits,
+    recent_sole_hits
 );
 
 /// As one node sends them to another.

@@ -32,6 +32,7 @@ pub struct Settings {
     /// Those of databases and namespaces.
     edit_levels: Vec<(EditLevelsOf, EditLevels)>,
     has_edits_at_one: bool,
+    has_misses_at_one: bool,
 }
 
 /// What holds for all keys that begin alike.
@@ -155,6 +156,7 @@ impl Settings {
         };
         let database_levels = LevelsOf::all(&config).filter_map(of_database).collect();
         let mut edit_levels = Vec::from_iter(EditLevelsOf::all(&config));
+        let has_misses_at_one = edit_levels.iter().any(|(_, it)| it.miss == Some(Consistency::One));
         let has_edits_at_one = edit_levels.iter().any(|(_, it)| it.edit == Some(Consistency::One));
         edit_levels.retain(|(holder, _)| !matches!(holder, EditLevelsOf::User(_)));
         Self {
@@ -162,6 +164,7 @@ impl Settings {
             database_levels,
             edit_levels,
             has_edits_at_one,
+            has_misses_at_one,
             config,
             ..self
         }
@@ -236,6 +239,13 @@ impl Settings {
     #[inline]
     pub fn has_edits_at_one(&self) -> bool {
         self.has_edits_at_one
+    }
+
+    /// Whether any user, database or namespace reports a miss after asking one owner.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_misses_at_one(&self) -> bool {
+        self.has_misses_at_one
     }
 
     /// The tag of the last flush that was about `key`: all at or under it is gone. `None` if there was none.

@@ -1,6 +1,6 @@
-//! What a node tells of compression and flash.
+//! What a node tells of compression, of flash, and of where its hits lay.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Begins the name of the cluster's setting that chooses the codec of a namespace. The prefix follows.
 pub const COMPRESSION_OF_NAMESPACE: &str = "compression.";
@@ -41,9 +41,21 @@ pub struct TierStats {
     pub flash_read_errors: u64,
     /// Writes that failed or timed out.
     pub flash_write_errors: u64,
+    /// The hits of the node's clients, each of which counts half after 20 s. 0 until the cluster evicts.
+    pub recent_hits: u64,
+    /// An estimate of the hits on values that only this node holds, counted alike.
+    pub recent_sole_hits: u64,
 }
 
 impl TierStats {
+    /// The share of all recent hits, from 0 to 1, that the loss of each of `nodes` would turn into misses. Empty without such hits.
+    #[must_use]
+    pub fn hits_at_risk<N: ToString>(nodes: &BTreeMap<N, Self>) -> BTreeMap<String, f64> {
+        let all: f64 = nodes.values().map(|it| it.recent_hits as f64).sum();
+        let share = |(node, it): (&N, &Self)| (node.to_string(), (it.recent_sole_hits as f64 / all).min(1.0));
+        nodes.iter().filter(|_| all > 0.0).map(share).collect()
+    }
+
     /// Whether the node has flash or compressed values.
     #[must_use]
     pub fn is_used(&self) -> bool {

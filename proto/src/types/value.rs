@@ -88,6 +88,20 @@ pub struct ValueTooLong {
 }
 
 impl Value {
+    /// The value of a held lock is this, followed by its fencing token.
+    #[doc(hidden)]
+    pub const LOCK_PREFIX: &str = "lock:";
+
+    /// Whether it has the form of a held lock. Tokens are ticks of the clock, which have 16 digits from 2001 on.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_lock(&self) -> bool {
+        let token = || self.as_bytes().strip_prefix(Self::LOCK_PREFIX.as_bytes());
+        self.string_len() == Self::LOCK_PREFIX.len() + 16
+            && token().is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+    }
+
     /// Takes the bytes as a value.
     ///
     /// # Errors

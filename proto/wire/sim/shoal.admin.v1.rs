@@ -218,6 +218,12 @@ pub struct TierStats {
     /// Writes that failed or timed out.
     #[prost(uint64, tag = "16")]
     pub flash_write_errors: u64,
+    /// The hits of the node's clients, each of which counts half after 20 s. 0 until the cluster evicts.
+    #[prost(uint64, tag = "17")]
+    pub recent_hits: u64,
+    /// An estimate of the hits on values that only this node holds, counted alike.
+    #[prost(uint64, tag = "18")]
+    pub recent_sole_hits: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDatabasesRequest {}

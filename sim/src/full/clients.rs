@@ -13,7 +13,7 @@ use crate::{
 };
 use futures::future::join_all;
 use rand::{RngExt as _, rngs::StdRng};
-use shoal_proto::types::Output;
+use shoal_proto::types::{self, Output};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
@@ -129,6 +129,18 @@ impl Clients {
                     self.send_unjudged(node, "CL ONE", reads).await;
                 }
             }
+            Work::Recall => {
+                for key in
+                    Vec::from_iter((0..self.lasting).filter(|key| is_made && self.keys[*key].database == 0))
+                {
+                    let line = self.keys[key].line((Call::Read, 0), &mut self.rng);
+                    let (entry, output) = self.send(via, "CL ONE", vec![line]).await.remove(0);
+                    self.journal.record(entry);
+                    if answer(&output) != Answer::Done(self.keys[key].expected.stored()) {
+                        self.object("popular keys stay", key, None, &format!("{output:?}"));
+                    }
+                }
+            }
             Work::Purge(percent) | Work::Churn(percent) => {
                 let lines = (0..self.count(percent, LONG_KEY_BYTES)).map(|_| {
                     let key = padded(self.rng.random(), LONG_KEY_BYTES);
@@ -162,6 +174,14 @@ impl Clients {
     pub(super) async fn drain(&mut self, nodes: &[usize]) {
         self.insist([vec![0], self.spared_fillers()].concat(), |_, _| Call::Delete, nodes).await;
         self.insist((0..self.lasting.min(5)).collect(), Self::write, nodes).await;
+    }
+
+    /// The lasting keys of the first database that the policy may evict.
+    pub(super) fn evictable(&self) -> Vec<types::Key> {
+        let keys = self.keys[..self.lasting]
+            .iter()
+            .filter(|key| key.database == 0 && !self.plan.spares(key.kind == Kind::Page));
+        keys.filter_map(|key| types::Key::new(key.name.clone()).ok()).collect()
     }
 
     fn spared_fillers(&self) -> Vec<usize> {

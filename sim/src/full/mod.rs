@@ -14,6 +14,8 @@
 //! - Nodes restart together or in turn, with or without snapshots, some with less memory than they have filled.
 //! - Members leave and join, or the number of copies changes while an owner lags.
 //!
+//! In most runs that evict, popular keys first return to owners that have evicted them, while clients change them.
+//!
 //! In a run of a fleet, several nodes join and leave at once, one dies meanwhile, a zone is lost, or two members die or are
 //! partitioned for good. Within a minute, exactly the living nodes that want to be members must be, with three copies.
 //!
@@ -21,6 +23,7 @@
 //!   found nothing.
 //! - **spared keys stay:** No acknowledged element of a key that the policy spares is missing. One node at a time loses its
 //!   memory.
+//! - **popular keys stay:** In a script, the keys that were read through one node outlive it.
 //! - **orderly stop:** Each leaves a snapshot.
 //! - **recovery:** Nodes become ready without giving up a vnode, and changes of owners end. A node that stays unready above its
 //!   limit gets more memory. One that refuses to start gets back what it had.

@@ -36,8 +36,10 @@ pub(super) enum Work {
     Populate,
     /// Calls on so many percent of them. The others keep what a fault did to them.
     Calls(u32),
-    /// Reads them at ONE through this node, so that only the other owners evict them.
+    /// Reads them at ONE through this node, which makes them popular there.
     Favour(usize),
+    /// Reads the same keys at ONE, and expects none to be missing.
+    Recall,
     /// Grows a queue until it travels in chunks.
     Backlog,
     /// Writes so many percent of the cluster's memory, without an expiry.
@@ -59,6 +61,10 @@ pub(super) enum Step {
     Latency(u64),
     /// The node answers its peers so many milliseconds late.
     Slow(usize, u64),
+    /// All owners but this one evict the keys that clients call on, as far as those are settled and not spared.
+    EvictBeside(usize),
+    /// Refetched values arrive so many milliseconds late from now on.
+    SlowRefetch(u64),
     /// Nodes start with so many percent of the first memory from now on.
     Memory(u64),
     /// All nodes stop in order, and start again.
@@ -97,6 +103,7 @@ impl Step {
             Self::Leave(_) | Self::Join(_) | Self::Replicas(_) | Self::Depart(_) | Self::Die(_) => {
                 Role::Fault
             }
+            Self::EvictBeside(_) | Self::SlowRefetch(_) => Role::Fault,
             // Without these, later deaths could cost more members or writes than the cluster can spare.
             Self::Arrive(_) | Self::Split(_) => Role::Premise,
             Self::Work(_)
@@ -128,6 +135,7 @@ impl Plan {
         }
         let rng = &mut drawn.stream("full");
         let fills_unevenly = drawn.stream("uneven").random_ratio(1, 4);
+        let refetches = &mut drawn.stream("refetch");
         let nodes = pick(rng, &[3, 3, 3, 3, 3, 3, 4, 4, 5]);
         let options = Options {
             nodes,
@@ -147,6 +155,10 @@ impl Plan {
         let policy = pick(rng, &MemoryPolicy::all().chain(never).collect::<Vec<_>>());
         let graces = vec![Duration::from_secs(pick(rng, &[0, 0, 3])); nodes];
         let mut plan = Self { options, founders: nodes, policy, graces, steps: Vec::new() };
+        // First, because a key that is popular already is seldom reported again.
+        if !plan.spares(true) && refetches.random_ratio(2, 3) {
+            plan.refetch(refetches);
+        }
         plan.work([Work::Populate, Work::Calls(30)]);
         plan.work(rng.random_ratio(1, 3).then_some(Work::Backlog));
         plan.work([Work::Store(rng.random_range(10..50))]);
@@ -222,8 +234,20 @@ impl Plan {
         self.work([Work::Populate]);
         self.steps.push(Step::Wait(rng.random_range(SETTLED_MS / 2..2 * SETTLED_MS)));
         (0..3).for_each(|_| self.work([Work::Favour(node), Work::Cache(40)]));
+        self.steps.push(Step::EvictBeside(node));
         self.steps.extend(rng.random_ratio(1, 3).then(|| Step::Away(node, keeping_memory(rng))));
         self.work([Work::Calls(100)]);
+    }
+
+    /// Popular keys return to owners that have evicted them, while they are changed and a node may be away.
+    fn refetch(&mut self, rng: &mut StdRng) {
+        let [source, away] = [(); 2].map(|()| rng.random_range(0..self.options.nodes));
+        let mut steps = refetch_across_calls(source, pick(rng, &[0, 150, 1_000, 3 * SETTLED_MS]));
+        if rng.random() {
+            let outage = if rng.random_ratio(1, 3) { Outage::Killed } else { keeping_memory(rng) };
+            steps.insert(rng.random_range(0..steps.len()), Step::Away(away, outage));
+        }
+        self.steps.extend([evict_beside(source), steps, vec![Step::Recover]].concat());
     }
 
     /// One owner has no room for spared keys that are settled, and the others crash in turn.
@@ -289,6 +313,18 @@ impl Plan {
     fn work(&mut self, work: impl IntoIterator<Item = Work>) {
         self.steps.extend(work.into_iter().map(Step::Work));
     }
+}
+
+fn evict_beside(node: usize) -> Vec<Step> {
+    let fill = [Work::Cache(110), Work::Populate].map(Step::Work);
+    [&fill[..], &[Step::Wait(2 * SETTLED_MS), Step::EvictBeside(node)]].concat()
+}
+
+/// Keys become popular on `node`, and clients change them while their copies are on their way for so many `millis`.
+fn refetch_across_calls(node: usize, millis: u64) -> Vec<Step> {
+    let reads = [Step::Work(Work::Favour(node)); 8];
+    let changes = [Step::Wait(100), Step::Work(Work::Calls(100)), Step::Wait(millis), Step::SlowRefetch(0)];
+    [&[Step::SlowRefetch(millis)], &reads[..], &changes].concat()
 }
 
 fn keeping_memory(rng: &mut StdRng) -> Outage {

@@ -20,7 +20,7 @@ use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use shoal_membership::hooks::{self, Quirk};
 use shoal_node::{StartOptions, admin::ClusterStatus, coordinator::RequestOptions, limits::MIN_MEMORY_BYTES};
-use shoal_proto::types::{Database, NodeId, Phase};
+use shoal_proto::types::{Database, Key, NodeId, Phase};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -162,6 +162,19 @@ impl World {
                 let how = How::Slow(Duration::from_millis(millis));
                 self.cluster.apply(fault::Step::Misbehave { node, quirk: SlowOwner, how });
             }
+            Step::EvictBeside(node) => {
+                self.journal.note(&format!("all nodes but {node} evict the settled keys"));
+                let keys = clients.evictable();
+                self.present()
+                    .into_iter()
+                    .filter(|other| *other != node)
+                    .for_each(|other| self.evict(other, &keys));
+            }
+            Step::SlowRefetch(millis) => {
+                self.journal.note(&format!("refetched values arrive {millis} ms late"));
+                let quirk = Quirk::Slow(Duration::from_millis(millis));
+                self.nodes().for_each(|node| hooks::arm("slow refetch", self.cluster.name(node), quirk));
+            }
             Step::Memory(percent) => {
                 let bytes = self.plan.options.memory * percent / 100;
                 self.journal.note(&format!("nodes start with {percent} % of their memory from now on"));
@@ -192,6 +205,21 @@ impl World {
         let nodes = self.present();
         if !nodes.is_empty() {
             clients.work(work, &nodes).await;
+        }
+    }
+
+    /// Does what the node's policy may do at any time once it evicts: it drops settled values without a trace.
+    fn evict(&self, node: usize, keys: &[Key]) {
+        let local = self.cluster.machine(node).1.map(|running| running.local());
+        let Some(local) = local.filter(|it| it.store.stats().evictions > 0) else { return };
+        for key in keys {
+            if let Some(vnode) = local.cluster.view().vnode_of(key.as_bytes())
+                && let Some(held) = local.store.peek(vnode, key, local.now()).map(|entry| entry.rank())
+                && !held.dead
+                && Some(held.stamp()) <= local.store.watermarks(vnode).settled
+            {
+                local.store.forget(vnode, key, held.tag);
+            }
         }
     }
 

@@ -202,6 +202,9 @@ pub const MUTANTS: [Mutant; 131] = [
 
 /// Those that were added since.
 const LATER: &[Mutant] = &[
+    // A popular key has a second copy, which never brings an old value back.
+    mutant("keep_hits_to_itself"),
+    mutant("refetch_any_value"),
     // Only a person gives up acknowledged data.
     under_churn("cut_off_unasked", 10),
     // Every change ends, and the record follows the settings of the nodes.

@@ -1,4 +1,4 @@
-//! Scripts that catch no deliberate bug, and bring about a situation that few drawn runs meet.
+//! Scripts that bring about a situation that few drawn runs meet.
 //!
 //! `sim/tests/simulation.rs` says which situation each is to meet.
 
@@ -6,10 +6,14 @@ use super::{Script, calm, delete, leap, ms, read, unheard_by, with_a_gateway, wr
 use crate::{fault::Step, options::Options};
 use std::time::Duration;
 
-// The steps of these three are in `full/plan/scripted.rs`.
+// The steps of these five are in `full/plan/scripted.rs`.
 pub(crate) const ONE_COPY: Script = without_steps("down-to-one-copy");
 pub(crate) const LESS_MEMORY: Script = without_steps("restart-with-too-little-memory");
 pub(crate) const SPLIT_PAIR: Script = without_steps("two-of-five-split-off");
+pub(crate) const FAILOVER: Script =
+    Script { catches: &["keep_hits_to_itself"], ..without_steps("death-of-the-only-reader") };
+pub(crate) const LATE_REFETCH: Script =
+    Script { catches: &["refetch_any_value"], ..without_steps("refetch-across-a-deletion") };
 /// Its steps are in `queues/clients.rs`.
 pub(crate) const DEATH_AFTER_POP: Script = without_steps("death-after-a-pop");
 
@@ -17,6 +21,8 @@ pub(super) const SCRIPTS: &[Script] = &[
     ONE_COPY,
     LESS_MEMORY,
     SPLIT_PAIR,
+    FAILOVER,
+    LATE_REFETCH,
     DEATH_AFTER_POP,
     // Node 3 answers nobody while it joins, for longer than the others wait for it.
     Script {

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     message::{
-        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, Progress, Standing,
-        Symptoms, Walk,
+        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, PopularKey, Progress,
+        Refetched, Standing, Symptoms, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -190,6 +190,8 @@ structs! {
     Walk { generation, source_generation, vnode, after }
     Entries { entries, uses, next, is_whole }
     Changes { listed, next }
+    PopularKey { key, hits }
+    Refetched { key, entry, confirmed }
     Listed { hash, version, ghost }
     Receipt { operation, fingerprint, keys, output }
     Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }

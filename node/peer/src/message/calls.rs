@@ -1,8 +1,8 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
 use super::{
-    Absent, Call, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, Progress, Standing,
-    Symptoms, Walk,
+    Absent, Call, Capacity, Changes, Claim, Entries, Grant, HashedKey, LastUse, OldValue, Period, PopularKey,
+    Progress, Refetched, Standing, Symptoms, Walk,
 };
 use crate::{
     batch::{Packed, Source},
@@ -152,6 +152,15 @@ calls! {
     40 GetEntries { walk: Walk } -> Option<Entries>;
     /// The same for the versions that have changed or expired `above` a change tag.
     41 ListChanges { walk: Walk, above: Option<Tag> } -> Option<Changes>;
+
+    /// Tells that the caller has evicted values, so that the owners of a key may no longer all hold it.
+    50 AnnounceEviction -> ();
+    /// Names keys that have become `popular` on the caller. The reply says which of the `sampled` ones the node holds.
+    51 ReportHits { popular: Vec<PopularKey>, sampled: Vec<HashedKey> } -> Vec<bool>;
+    /// Names popular keys that may have lost a copy. The reply comes after their refetch, and is false if that has failed.
+    52 HandOverPopular { keys: Vec<PopularKey> } -> bool;
+    /// The values of the first of these keys, each under the fence of its vnode. The caller has seen no tag above `clock`.
+    53 Refetch { clock: Tag, keys: Vec<(HashedKey, u64)> } -> Vec<Option<Refetched>>;
 
     /// The vnodes that the node holds in full.
     60 ListReadyVnodes -> Vec<Vnode>;

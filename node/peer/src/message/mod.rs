@@ -7,11 +7,13 @@
 
 mod calls;
 mod claims;
+mod popular;
 mod replies;
 mod walks;
 
 pub use calls::*;
 pub use claims::{Claim, Grant};
+pub use popular::{HashedKey, PopularKey, Refetched};
 pub use replies::{Absent, Capacity, LastUse, OldValue, Period, Progress, Standing, Symptoms};
 pub use walks::{Changes, Entries, Walk};
 

@@ -33,6 +33,9 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
     let standing = Standing { takes_clients: true, standalone: "a:1".into(), sentinel: String::new() };
     let walk = Walk { generation: 1, source_generation: 2, vnode: Vnode(3), after: Some(4) };
     let tombstone = Entry::tombstone(Tag::FIRST);
+    let popular = vec![PopularKey { key: (Vnode(1), 2), hits: 3 }];
+    let refetched =
+        Refetched { key: Key::new("k").unwrap(), entry: tombstone.clone(), confirmed: Some(Tag::FIRST) };
     let listed = vec![Listed { hash: 1, version: tombstone.version(), ghost: false }];
     let (changes, entries) = (Changes { listed, next: None }, vec![(Key::new("k").unwrap(), tombstone)]);
     let entries = Entries { entries, uses: "u".into(), next: Some(5), is_whole: true };
@@ -85,6 +88,16 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (
             GetHistory.into(),
             Reply::GetHistory(vec![Period { start_ms: 5_000, errors: 1, durations: vec![0, 2] }]),
+        ),
+        (AnnounceEviction.into(), Reply::AnnounceEviction(())),
+        (
+            ReportHits { popular: popular.clone(), sampled: vec![(Vnode(4), 5)] }.into(),
+            Reply::ReportHits(vec![true]),
+        ),
+        (HandOverPopular { keys: popular }.into(), Reply::HandOverPopular(true)),
+        (
+            Refetch { clock: Tag::FIRST, keys: vec![((Vnode(1), 2), 3)] }.into(),
+            Reply::Refetch(vec![None, Some(refetched)]),
         ),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),

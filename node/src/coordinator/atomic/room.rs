@@ -3,11 +3,12 @@
 //! The leader refuses an operation before any owner stores it, and alone: a pop succeeds although a push in its round fails.
 
 use crate::{
+    limits::LOCKS_PERCENT,
     quota::{Growth, Quotas},
     replica::LocalReplica,
 };
 use shoal_commands::{Cell, Workspace, program::Call};
-use shoal_proto::types::{Decision, Key, NamedKey, Setback};
+use shoal_proto::types::{Decision, Key, NamedKey, Output, Setback};
 use std::{convert::identity, sync::Arc};
 
 /// About what an entry takes beside its key and value.
@@ -28,6 +29,7 @@ impl Room {
         (quotas.is_some()
             || local.store.can_fill_up()
             || local.store.lends_much()
+            || local.store.has_many_locks()
             || local.store.is_crowded())
         .then(|| Self { local: local.clone(), quotas, taken: 0 })
     }
@@ -43,6 +45,7 @@ impl Room {
         let admitted = workspace.all_or_nothing(|workspace| {
             let decision = operation(workspace);
             self.admit_found_keys(call, workspace)?;
+            self.admit_locks(workspace, &before)?;
             self.admit(workspace, &before).map(|()| decision)
         });
         admitted.unwrap_or_else(identity)
@@ -63,6 +66,22 @@ impl Room {
         let is_repeated = workspace.is_void() || (workspace.must_be_brief && workspace.ends_round());
         let Some(quotas) = self.quotas.as_ref().filter(|_| !is_repeated) else { return Ok(()) };
         quotas.admit_requests(call.found_keys().map(Key::as_bytes)).map_err(|why| Decision::Done(why.into()))
+    }
+
+    /// Locks are not evicted, so a new one needs room among them.
+    fn admit_locks(&self, workspace: &Workspace<'_>, before: &[i64]) -> Result<(), Decision> {
+        let mut created = workspace.cells().zip(before).filter(|(_, before)| **before == 0);
+        let is_refused = created.any(|((named, cell), _)| {
+            cell.item.as_ref().is_some_and(|item| item.value.is_lock())
+                && !self.local.store.admits_lock(&named.key)
+        });
+        if is_refused {
+            let why = format!(
+                "OOM held locks take {LOCKS_PERCENT} % of max_memory: release some, or let them expire"
+            );
+            return Err(Decision::Done(Output::Error(why)));
+        }
+        Ok(())
     }
 
     fn admit(&mut self, workspace: &Workspace<'_>, before: &[i64]) -> Result<(), Decision> {

@@ -100,6 +100,11 @@ impl HotSpots {
         self.heat.lock().len() as u64
     }
 
+    /// The hashes of the hot keys, as the store has them.
+    pub(crate) fn hashes(&self) -> Vec<u64> {
+        self.heat.lock().keys().copied().collect()
+    }
+
     /// The hot keys whose names this node knows: gossip carries only hashes.
     pub(crate) fn keys(&self) -> Vec<Key> {
         self.spots.read().values().filter_map(|spot| spot.key.get().cloned()).collect()

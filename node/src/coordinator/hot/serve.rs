@@ -10,7 +10,7 @@ use crate::{
 };
 use shoal_membership::ClusterView;
 use shoal_proto::{
-    copies,
+    copies::{self, ReadHints},
     types::{Consistency, Entry, Key},
 };
 use std::{
@@ -43,9 +43,14 @@ impl Coordinator {
         Some(left.unwrap_or_else(|| self.config.live.hot_copy()))
     }
 
-    /// A client has answered `hits` reads of a hot key from its copy.
-    pub(crate) fn count_client_hits(&self, key: &[u8], hits: u32) {
-        if let Some(spot) = self.hot.spot(key) {
+    /// A client has answered `hits` reads from its hot copy or its near cache.
+    pub(crate) fn count_client_hits(&self, key: &[u8], ReadHints { hits, track }: ReadHints) {
+        let (store, view) = (&self.replicas.local.store, self.cluster.glance());
+        if let Some(vnode) = view.vnode_of(key).filter(|_| hits > 0) {
+            store.count_hits_on_copies(vnode, store.hash_of(key), hits);
+        }
+        // A near cache needs no hot copies.
+        if let Some(spot) = self.hot.spot(key).filter(|_| !track) {
             spot.client_hits.fetch_add(hits.into(), Relaxed);
             self.metrics.hot_client_hits.inc_by(hits.into());
         }

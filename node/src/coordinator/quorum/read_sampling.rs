@@ -1,10 +1,9 @@
 //! Looks into a sample of requests once they are answered, so that a request at a low level costs no more than its level.
 //!
-//! Of a read that one owner answered, the others are asked too: the next in line as if it had been read there, which
-//! keeps its copy from being evicted for want of readers, and all of them for their versions, so that owners that hold
-//! an older one are mended. Of a write, how long it takes until all owners show it is measured.
+//! Of a read that one owner answered, all owners are asked for their versions, so that those that hold an older one are mended.
+//! Of a write, how long it takes until all owners show it is measured.
 
-use super::{Plan, above_all, compare::divergence, delivery::Address, samples::WriteSample};
+use super::{Plan, compare::divergence, delivery::Address, samples::WriteSample};
 use crate::{coordinator::Coordinator, limits};
 use futures::{
     StreamExt as _,
@@ -67,11 +66,7 @@ impl Sampler<'_> {
     /// Asks all owners of a key that was read at one, and mends those that hold an older version.
     async fn compare(&self, key: &Key) {
         let Some(inquiry) = Inquiry::new(self.coordinator, key) else { return };
-        let ask = |place| match place {
-            // Who would be asked if the first had failed. It sends no value: that of a busy collection may have megabytes.
-            1 => ReplicaOp::Read { key: key.clone(), known: Some(above_all()) },
-            _ => ReplicaOp::ReadVersion { key: key.clone() },
-        };
+        let ask = || ReplicaOp::ReadVersion { key: key.clone() };
         let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
         self.coordinator.metrics.background_reads.inc();
         let Some(found) = divergence(&answers, self.coordinator.now()) else { return };
@@ -107,7 +102,7 @@ impl Sampler<'_> {
             if inquiry.view.flushes(key.as_bytes(), version.tag) {
                 return;
             }
-            let ask = |_| ReplicaOp::ReadVersion { key: key.clone() };
+            let ask = || ReplicaOp::ReadVersion { key: key.clone() };
             let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
             let shows = |answer: &ReadAnswer| {
                 answer.version >= Some(version)
@@ -147,12 +142,12 @@ impl<'a> Inquiry<'a> {
         Some(Self { coordinator, plan: Plan::new(&view, key, Consistency::One).ok()?, view, key, deadline })
     }
 
-    /// What `owners` answer in time to what `ask` has for each place; those that can be trusted with it.
-    async fn ask_each(&self, owners: &[u16], ask: impl Fn(usize) -> ReplicaOp) -> Vec<(u16, ReadAnswer)> {
+    /// What `owners` answer in time to `ask`; those that can be trusted with it.
+    async fn ask_each(&self, owners: &[u16], ask: impl Fn() -> ReplicaOp) -> Vec<(u16, ReadAnswer)> {
         let replicas = &self.coordinator.replicas;
-        let questions: Vec<(u16, ReplicaOp)> = (owners.iter().copied().enumerate())
-            .filter(|(_, owner)| replicas.can_ask(&self.view, *owner))
-            .map(|(place, owner)| (owner, ask(place)))
+        let questions: Vec<(u16, ReplicaOp)> = (owners.iter().copied())
+            .filter(|owner| replicas.can_ask(&self.view, *owner))
+            .map(|owner| (owner, ask()))
             .collect();
         let asked: Vec<u16> = questions.iter().map(|(owner, _)| *owner).collect();
         let answers = replicas.ask_each(&self.view, Some(&self.plan.stamp), questions, self.deadline).await;
@@ -168,7 +163,7 @@ impl<'a> Inquiry<'a> {
         if version.dead {
             return Entry::from_parts(version, None);
         }
-        let ask = |_| ReplicaOp::Read { key: self.key.clone(), known: None };
+        let ask = || ReplicaOp::Read { key: self.key.clone(), known: None };
         let (_, answer) = self.ask_each(&[holder], ask).await.pop()?;
         Entry::from_parts(version, answer.value.filter(|_| answer.version == Some(version)))
     }

@@ -69,6 +69,12 @@ pub(in crate::frontend) fn fault(field: &'static str, why: String) -> Status {
     Status::with_error_details_vec(code(Kind::Invalid), why, details)
 }
 
+/// The status of an operation that its leader has no memory for.
+pub(in crate::frontend) fn out_of_memory(why: String) -> Status {
+    let details = vec![info(Kind::OutOfMemory, vec![said("maybe", false)])];
+    Status::with_error_details_vec(code(Kind::OutOfMemory), why, details)
+}
+
 fn info(kind: Kind, facts: Vec<(String, String)>) -> ErrorDetail {
     let (reason, domain) = (kind.as_str_name().into(), ERROR_DOMAIN.into());
     ErrorInfo { reason, domain, metadata: facts.into_iter().collect() }.into()

@@ -7,7 +7,8 @@ mod metrics;
 mod resp;
 
 pub(in crate::frontend) use grpc::{
-    atomic_status, denial_failure, denial_status, failure, fault, refusal_status, status, status_with_names,
+    atomic_status, denial_failure, denial_status, failure, fault, out_of_memory, refusal_status, status,
+    status_with_names,
 };
 pub use http::{HttpError, Kind, http_error};
 pub use memcached::{memcached_error, memcached_status};

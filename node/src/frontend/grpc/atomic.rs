@@ -125,7 +125,10 @@ impl<'a> Call<'a> {
         let command = Command::of_program(typed.program.clone(), self.number);
         match self.service.execute(command, self.options).await? {
             Ok(Reply::Performed(output) | Reply::Queried(QueryReply { output, .. })) => {
-                typed.read(&output).map_err(|why| error_map::fault("operation", why))
+                typed.read(&output).map_err(|why| match shoal_commands::is_out_of_memory(&output) {
+                    true => error_map::out_of_memory(why),
+                    false => error_map::fault("operation", why),
+                })
             }
             Ok(_) => Err(mismatch()),
             Err(error) => Err(error_map::atomic_status(&error)),

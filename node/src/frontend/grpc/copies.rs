@@ -75,7 +75,7 @@ impl Granting {
 
     /// The store reports only changes of its own values, so a read that `asks_others` is not tracked.
     fn grant(&mut self, Offer { id, key, keep, tracked_hash }: Offer, asks_others: bool) {
-        self.coordinator.count_client_hits(key.as_bytes(), ReadHints::of(id).hits);
+        self.coordinator.count_client_hits(key.as_bytes(), ReadHints::of(id));
         self.grants.push(kv::CopyGrant {
             id,
             hot_key: keep.map(|_| key.into_bytes()),

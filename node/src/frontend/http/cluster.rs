@@ -66,6 +66,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
         }),
         regions,
         single_slot_databases: databases.collect(),
+        hits_at_risk: TierStats::hits_at_risk(&tiers),
         tiers: tiers.into_iter().filter(|(_, stats)| stats.is_used()).map(Tiers::from).collect(),
         ..Document::new(info.status(), info.hot_spots(&reports), &mut reports)
     };
@@ -117,6 +118,9 @@ struct Document {
     /// The nodes that have flash or compressed values; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tiers: Vec<Tiers>,
+    /// By node, the share of recent hits that its loss would turn into misses. Absent until the cluster evicts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    hits_at_risk: BTreeMap<String, f64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -284,6 +288,7 @@ impl Document {
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
             tiers: Vec::new(),
+            hits_at_risk: BTreeMap::new(),
             hot_spots: hot_spots.into_iter().map(Spot::from).collect(),
             cluster: status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),

@@ -238,7 +238,13 @@ impl Acceptor<'_> {
                 is_accepted: self.has_accepted(prepare.vnode, &version),
             })
         };
-        let copies = prepare.keys.iter().map(copy).collect();
+        let copies = Vec::from_iter(prepare.keys.iter().map(copy));
+        let mut missing =
+            prepare.keys.iter().zip(&copies).filter(|(_, it)| it.as_ref().is_none_or(|it| it.is_evicted));
+        if !missing.all(|((key, _), _)| self.store.vouch_for_miss(key, prepare.ballot.tag)) {
+            // An owner that has already answered may be refetching the key. The next round asks it again.
+            return Err(Refusal::Outbid(prepare.ballot));
+        }
         if loads.is_complete() { Ok(copies) } else { Err(Refusal::Overloaded) }
     }
 

@@ -65,6 +65,7 @@ impl Peers {
             Request::GetChunk(_)
             | Request::GetEntries(_)
             | Request::ListChanges(_)
+            | Request::Refetch(_)
             | Request::ReadUndoLog(_) => usize::MAX,
             request => packed(&request).len(),
         };

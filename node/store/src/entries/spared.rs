@@ -13,6 +13,8 @@ pub(super) struct Sums {
     by_vnode: Box<[u64]>,
     /// What compression saves.
     saved: u64,
+    /// The strings that expire. Under a policy that evicts, these are held locks.
+    locks: u64,
 }
 
 impl Entries {
@@ -27,11 +29,22 @@ impl Entries {
         footprint.vnodes.iter_mut().zip(&self.spared.by_vnode).for_each(|(sum, own)| *sum += own);
     }
 
+    #[inline]
+    pub(crate) fn lock_bytes(&self) -> u64 {
+        self.spared.locks
+    }
+
     /// Adds an entry to the sums if it is spared, or subtracts it.
     #[inline]
     pub(super) fn count_spared(&mut self, at: Loc, vnode: Vnode, by: fn(u64, u64) -> u64) {
         let vnode = usize::from(vnode.0);
-        if vnode >= self.spared.by_vnode.len() || self.list(at) != SPARED {
+        if self.list(at) != SPARED {
+            return;
+        }
+        if record::due(self.head(at)).is_some() && record::form(self.head(at)).is_string() {
+            self.spared.locks = by(self.spared.locks, self.weight(at) + INDEX_BYTES);
+        }
+        if vnode >= self.spared.by_vnode.len() {
             return;
         }
         self.spared.by_vnode[vnode] = by(self.spared.by_vnode[vnode], self.weight(at) + INDEX_BYTES);

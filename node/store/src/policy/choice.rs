@@ -45,6 +45,13 @@ pub(crate) enum Spared {
     All,
 }
 
+/// The lists of `shard/copies.rs`. A header has no bits for further lists, so they are two that the policy leaves free.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CopyLists {
+    pub(crate) extra: usize,
+    pub(crate) popular: usize,
+}
+
 impl Spared {
     /// As in Redis, the expiries of its fields do not make a hash volatile.
     #[inline]
@@ -136,6 +143,20 @@ impl MemoryPolicy {
         }
     }
 
+    /// The numbers and names of the lists of extra copies and of popular values, beside those of [`Self::lists`].
+    #[doc(hidden)]
+    pub fn lists_of_copies(self) -> impl Iterator<Item = (usize, &'static str)> {
+        self.copy_lists().into_iter().flat_map(|lists| [(lists.extra, "extra"), (lists.popular, "popular")])
+    }
+
+    /// `None` unless it evicts by use.
+    pub(crate) fn copy_lists(self) -> Option<CopyLists> {
+        let goes_by_use =
+            matches!(self, Self::AllKeys(_) | Self::Volatile(_)) && self.spared() != Spared::All;
+        let mut free = (0..SPARED).filter(|list| self.lists().iter().all(|(taken, _)| taken != list));
+        goes_by_use.then_some(CopyLists { extra: free.next_back()?, popular: free.next_back()? })
+    }
+
     pub(crate) fn spared(self) -> Spared {
         match self {
             _ if EvictionPolicy::from(self) == EvictionPolicy::NoEviction => Spared::All,
@@ -145,16 +166,15 @@ impl MemoryPolicy {
     }
 
     pub(crate) fn for_shard(self, seed: u64) -> Box<dyn Policy> {
-        let policy: Box<dyn Policy> = match (self, self.into()) {
-            (Self::AllKeysRandom | Self::VolatileRandom, _) => Box::new(random::Random::new(seed)),
-            (Self::VolatileTtl, _) => Box::new(ttl::Ttl),
-            (_, EvictionPolicy::WTinyLfu) => Box::new(w_tiny_lfu::WTinyLfu::new(seed)),
-            (_, EvictionPolicy::S3Fifo) => Box::<s3_fifo::S3Fifo>::default(),
-            (_, EvictionPolicy::Lfu) => Box::<lfu::Lfu>::default(),
+        match (self, self.into()) {
+            (Self::AllKeysRandom | Self::VolatileRandom, _) => Box::new(Sparing(random::Random::new(seed))),
+            (Self::VolatileTtl, _) => Box::new(Sparing(ttl::Ttl)),
+            (_, EvictionPolicy::WTinyLfu) => Box::new(Sparing(w_tiny_lfu::WTinyLfu::new(seed))),
+            (_, EvictionPolicy::S3Fifo) => Box::new(Sparing(s3_fifo::S3Fifo::default())),
+            (_, EvictionPolicy::Lfu) => Box::new(Sparing(lfu::Lfu::default())),
             // Where all values are spared, the list stays empty.
-            (_, EvictionPolicy::Lru | EvictionPolicy::NoEviction) => Box::new(lru::Lru),
-        };
-        if self.spared() == Spared::None { policy } else { Box::new(Sparing(policy)) }
+            (_, EvictionPolicy::Lru | EvictionPolicy::NoEviction) => Box::new(Sparing(lru::Lru)),
+        }
     }
 }
 

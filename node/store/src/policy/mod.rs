@@ -18,7 +18,7 @@ pub(super) mod steering;
 mod ttl;
 mod w_tiny_lfu;
 
-pub(super) use choice::Spared;
+pub(super) use choice::{CopyLists, Spared};
 pub use choice::{EvictionPolicy, MemoryPolicy};
 pub(super) use history::History;
 

@@ -1,18 +1,18 @@
-//! Spares the keys without an expiry.
+//! Spares held locks, and under the volatile policies the keys without an expiry.
 //!
-//! Keys without an expiry stand in a list of their own, and the policy manages the memory that they leave. A key changes lists
+//! These stand in a list of their own, and the policy manages the memory that they leave. A key changes lists
 //! when it gains or loses its expiry. `PERSIST` does not bring back the copy of an owner that has already evicted the key.
 
 use super::{Entries, Loc, Policy, SPARED, Sample, Uses, sketch::Sketch};
 
 /// Hides the spared values from a policy, which manages the memory that they leave.
-pub(super) struct Sparing(pub(super) Box<dyn Policy>);
+pub(super) struct Sparing<P>(pub(super) P);
 
 fn left(entries: &Entries, capacity: u64) -> u64 {
     capacity.saturating_sub(entries.sum(SPARED).bytes)
 }
 
-impl Policy for Sparing {
+impl<P: Policy> Policy for Sparing<P> {
     fn list_of_new(&mut self, hash: u64, user: bool) -> usize {
         self.0.list_of_new(hash, user)
     }

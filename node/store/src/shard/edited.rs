@@ -9,7 +9,7 @@
 use super::*;
 
 /// How many keys a shard remembers.
-const KEYS: usize = 8;
+pub(super) const KEYS: usize = 8;
 /// An edit protects its key until the shard has made room so many times.
 const STEPS: u64 = 64;
 
@@ -46,7 +46,13 @@ impl Shard {
     #[inline]
     pub(super) fn victim(&mut self, capacity: u64, excess: u64, is_first: bool) -> Option<(Loc, u64)> {
         self.edited.step += u64::from(is_first);
-        let (at, hash) = self.policy.victim(&mut self.entries, capacity, excess)?;
+        if let Some(copy) = self.needless_copy(capacity) {
+            return Some(copy);
+        }
+        let capacity = self.capacity_of_policy(capacity);
+        let Some((at, hash)) = self.policy.victim(&mut self.entries, capacity, excess) else {
+            return self.last_copy();
+        };
         let other = self.edited.protects(hash).then(|| self.victim_beside(at, capacity, excess));
         other.flatten().or(Some((at, hash)))
     }

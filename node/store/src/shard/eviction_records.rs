@@ -26,6 +26,7 @@ impl Shard {
         now: UnixMillis,
     ) {
         self.agreement.note_gap();
+        self.refetches.cancel(hash);
         let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         let eviction_record = Fields {
             vnode,

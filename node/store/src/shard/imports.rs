@@ -54,7 +54,8 @@ impl Shard {
     }
 
     /// Evicts a value unless its tag is above `through`.
-    pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag) {
+    pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag, now: UnixMillis) {
+        self.refetches.note_purge(now);
         let found = self.entries.find_by_hash(vnode, hash);
         if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.tag(*at) <= through) {
             if self.entries.list(at) == SPARED {

@@ -117,6 +117,7 @@ impl Shard {
         self.hits += 1;
         self.counters.flash_hits += 1;
         self.read_times.note(stub.key_hash, now);
+        self.find_stub(stub).into_iter().for_each(|at| self.count_for_owners(at, stub.key_hash));
         let returns =
             self.read_from_flash.returns(stub.key_hash, self.entries.in_memory().count * REMEMBERED);
         // Another value makes way for it, and would be lost if the log did not take that.

@@ -1,6 +1,7 @@
 mod agreement;
 mod cold;
 mod collections;
+mod copies;
 mod headers;
 mod laws;
 mod model;

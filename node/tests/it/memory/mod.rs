@@ -7,3 +7,4 @@ mod namespaces;
 mod nothing_returns;
 mod resident_memory;
 mod room;
+mod second_copies;

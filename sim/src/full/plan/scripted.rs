@@ -1,11 +1,11 @@
 //! Pure: the plans of scripts. The seed decides only which calls are made, and how long packets take.
 
-use super::{Outage, Plan, SETTLED_MS, Step, Work};
+use super::{Outage, Plan, SETTLED_MS, Step, Work, evict_beside, refetch_across_calls};
 use crate::{
     options::Options,
     scripts::{
         Script,
-        situations::{LESS_MEMORY, ONE_COPY, SPLIT_PAIR},
+        situations::{FAILOVER, LATE_REFETCH, LESS_MEMORY, ONE_COPY, SPLIT_PAIR},
     },
     skew::Skew,
 };
@@ -24,8 +24,21 @@ impl Plan {
             name if name == SPLIT_PAIR.name => {
                 (5, 32, vec![Step::Quiet, Step::Wait(SETTLED_MS), Step::Split([0, 1]), Step::Heal])
             }
+            name if name == FAILOVER.name => {
+                let reads = [Work::Favour(0), Work::Favour(0), Work::Cache(40)].map(Step::Work).repeat(4);
+                (
+                    3,
+                    4,
+                    [reads, vec![Step::Away(0, Outage::Killed), Step::Wait(1_000), Step::Work(Work::Recall)]]
+                        .concat(),
+                )
+            }
+            name if name == LATE_REFETCH.name => {
+                (3, 4, [evict_beside(0), refetch_across_calls(0, 3 * SETTLED_MS)].concat())
+            }
             _ => return None,
         };
+        let evicts = [FAILOVER.name, LATE_REFETCH.name].contains(&script.name);
         let options = Options {
             nodes,
             vnodes,
@@ -39,7 +52,11 @@ impl Plan {
         Some(Self {
             options,
             founders: nodes,
-            policy: MemoryPolicy::AllKeys(EvictionPolicy::NoEviction),
+            policy: MemoryPolicy::AllKeys(if evicts {
+                EvictionPolicy::Lru
+            } else {
+                EvictionPolicy::NoEviction
+            }),
             graces: vec![Duration::from_secs(3); nodes],
             steps: [vec![Step::Work(Work::Populate)], steps, vec![Step::Recover]].concat(),
         })

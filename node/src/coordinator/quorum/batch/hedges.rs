@@ -21,6 +21,9 @@ use std::time::Duration;
 /// A timer that fires later than this shows that this core is overloaded, and that the answer may well lie unread in a socket.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
+/// In a full cluster, a read waits so long for the home of its key. The miss that it would get otherwise costs a database query.
+const HOME_PATIENCE: Duration = Duration::from_millis(20);
+
 /// The owner that a read asks next.
 pub(super) struct Choice {
     /// Its place among the owners of the key.
@@ -55,6 +58,9 @@ impl Driver<'_, '_> {
         let own = each_place(among).find(|place| is_own(*place));
         if let Some(place) = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind()) {
             return Some(Choice { place, owner: owners[place], is_own: true, timeout: None });
+        }
+        if let Some(place) = self.needed_home().filter(|place| among & 1 << place != 0 && !is_own(*place)) {
+            return Some(Choice { place, owner: owners[place], is_own: false, timeout: Some(HOME_PATIENCE) });
         }
         let follows_edit = self.follows_edit();
         let may_spread = !follows_edit && !matches!(self.request.job, Job::Query(_));
@@ -144,6 +150,18 @@ impl Driver<'_, '_> {
         if matches!(self.request.stage, Stage::Reading(_)) {
             self.wake_after(pause);
         }
+    }
+
+    /// The place of the key's home, if the read has asked an owner and found nothing yet. In a full cluster only the home may hold a cold key.
+    #[inline]
+    fn needed_home(&self) -> Option<usize> {
+        let is_needed = self.batch.coordinator.replicas.local.vnodes.popularity.cluster_evicts()
+            && matches!(&self.request.stage, Stage::Reading(read) if read.asked() > 0 && read.found().is_none());
+        let (view, now) = (is_needed.then(|| self.view())?, self.batch.began + self.batch.elapsed);
+        let mut owners = view.owners(self.request.vnode).iter().copied().enumerate();
+        let (place, home) = owners.find(|(_, it)| view.member(*it).live && view.is_ready(*it))?;
+        let stall = self.late_owners(false).stalled_for([home].into_iter(), now);
+        (!view.is_slow(home) && stall < HOME_PATIENCE).then_some(place)
     }
 
     /// See [`Terms::leader`](crate::coordinator::quorum::read::Terms::leader).

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     coordinator::{CoordinatorError, QueryReply, RequestOptions},
-    frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers},
+    frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers, error_map::Kind},
     limits,
 };
 use accept::Format;
@@ -130,7 +130,12 @@ impl Cache {
             .await?
         {
             Reply::Performed(output) | Reply::Queried(QueryReply { output, .. }) => {
-                typed.read(&output).map_err(|why| Problem::new(INAPPLICABLE, why))
+                let kind = if shoal_commands::is_out_of_memory(&output) {
+                    Kind::OUT_OF_MEMORY
+                } else {
+                    INAPPLICABLE
+                };
+                typed.read(&output).map_err(|why| Problem::new(kind, why))
             }
             _ => Err(mismatch()),
         }

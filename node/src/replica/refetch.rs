@@ -1,0 +1,114 @@
+//! Fetches values that this node has evicted from an owner that still holds them, and serves such refetches.
+//!
+//! `node/store/src/refetch.rs` has the rules that keep an old value from coming back. Here both owners also make sure that
+//! their memory is trusted under one fence, and that no flush covers the value.
+
+use super::{LocalReplica, Nearby, Need, Replicas, batch::admits};
+use crate::{
+    limits,
+    store::{self, Held, Loads},
+};
+use shoal_membership::{
+    ClusterView,
+    hooks::{sometimes, stall},
+};
+use shoal_peer::{
+    batch::fence,
+    message::{HashedKey, Refetch, Refetched},
+};
+use shoal_proto::types::{NodeId, Tag, Trust, Vnode, WriterId};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Replicas {
+    /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` without an answer.
+    pub(super) async fn refetch(&self, source: &NodeId, keys: &[HashedKey]) -> Option<(usize, usize)> {
+        let (local, keys) = (&self.local, &keys[..keys.len().min(limits::REFETCH_KEYS)]);
+        let view = local.cluster.view();
+        let awaited = Vec::from_iter(keys.iter().enumerate().filter_map(|(place, &(vnode, hash))| {
+            let refetch = local
+                .takes_part_in_refetch(&view, vnode)
+                .then(|| local.store.begin_refetch(vnode, hash))??;
+            Some((place, refetch, fence(&view, vnode)))
+        }));
+        if awaited.is_empty() {
+            return Some((keys.len(), 0));
+        }
+        let clock = Tag::from_ticks(local.clock.ticks(), WriterId::client(u64::MAX))?;
+        let asked = awaited.iter().map(|(place, _, fence)| (keys[*place], *fence)).collect();
+        let page = self.peers.ask(source, Refetch { clock, keys: asked }, TIMEOUT).await.ok()?;
+        stall("slow refetch", view.me().as_str()).await;
+        let (settled, mut bytes) =
+            (awaited.get(page.len().max(1)).map_or(keys.len(), |(place, ..)| *place), 0);
+        for ((_, refetch, fence), copy) in awaited.iter().zip(page) {
+            let Some(mut copy) = copy else { continue };
+            if copy.entry.value().is_some_and(|value| value.is_reference()) {
+                self.fill(&copy.key, &mut copy.entry, Need::Page, &Nearby::new(self, Some(source)))
+                    .await
+                    .ok()?;
+            }
+            bytes += copy.key.as_bytes().len() + copy.entry.value_size();
+            local.store_refetched(refetch, *fence, &copy);
+        }
+        local.vnodes.popularity.refetched_bytes.fetch_add(bytes as u64, Relaxed);
+        Some((settled, bytes))
+    }
+}
+
+impl LocalReplica {
+    /// Whether this node's memory and watermarks of `vnode` are those that the other owners count on.
+    pub(crate) fn takes_part_in_refetch(&self, view: &ClusterView, vnode: Vnode) -> bool {
+        self.vnodes.trust(vnode) == Trust::Ready
+            && view.is_owner(vnode)
+            && !view.is_changing(vnode)
+            && !self.vnodes.is_behind()
+            && !self.vnodes.is_unchecked(vnode)
+            && self.time.is_trusted()
+    }
+
+    /// Answers [`Refetch`].
+    pub(super) async fn serve_refetch(&self, Refetch { clock, keys }: Refetch) -> Vec<Option<Refetched>> {
+        let (view, now, mut bytes, mut found) = (self.cluster.view(), self.now(), 0, Vec::new());
+        self.clock.observe(clock);
+        for ((vnode, hash), fence) in keys.into_iter().take(limits::REFETCH_KEYS) {
+            let is_source = admits(&view, vnode, fence) && self.takes_part_in_refetch(&view, vnode);
+            let copy = is_source.then(|| self.store.serve_refetch(vnode, hash, clock, now)).flatten();
+            bytes += copy.as_ref().map_or(0, |(key, held, _)| key.as_bytes().len() + held.value_size());
+            if bytes > limits::REFETCH_PAGE_BYTES && !found.is_empty() {
+                break;
+            }
+            found.push(copy);
+        }
+        let mut loads = Loads::of(found.iter().flatten().filter_map(|(_, held, _)| match held {
+            Held::Stub(stub) => Some(*stub),
+            Held::Entry(_) => None,
+        }));
+        self.store.load(&mut loads).await;
+        let copies = found.into_iter().map(|copy| {
+            let (key, held, confirmed) = copy?;
+            let mut entry = loads.entry(held)?;
+            self.shorten_entry(&key, &mut entry);
+            Some(Refetched { key, entry, confirmed })
+        });
+        copies.collect()
+    }
+
+    fn store_refetched(&self, refetch: &store::Refetch<'_>, fence: u64, copy: &Refetched) {
+        let (Refetched { key, entry, confirmed }, vnode) = (copy, refetch.vnode);
+        // No round may find the key missing meanwhile.
+        let _agreeing = self.lanes().agreeing(vnode);
+        let (view, rank) = (self.cluster.view(), entry.rank());
+        let is_valid = admits(&view, vnode, fence)
+            && self.takes_part_in_refetch(&view, vnode)
+            && !self.is_gone(&view, key.as_bytes(), rank.tag);
+        self.clock.observe(rank.stamp());
+        // A node that stops may be writing its snapshot.
+        if is_valid && !self.vnodes.is_stopping() && refetch.finish(key, entry, *confirmed, self.now()) {
+            sometimes("popular value refetched");
+            self.vnodes.popularity.refetched.fetch_add(1, Relaxed);
+            self.tell_leases(vnode, || refetch.hash, &rank);
+            self.reconsider(&view, vnode, key, rank.tag);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps a full cluster warm through the loss of a node: each popular key stays on two owners, and a cold one on its home.
+//!
+//! ```text
+//! hits -> the store marks a key as popular -> reports: to its partner -> replica/popular.rs: keep it, or refetch it
+//! an owner goes or comes                   -> handover: all popular keys of its vnodes, the same way
+//! ```
+//!
+//! `owners` chooses homes and partners. No message is sent until some member announces that it has evicted a value.
+//! `docs/STORE.md` has the promises.
+
+mod handover;
+mod owners;
+mod reports;
+
+pub(crate) use handover::before_stop;
+
+use crate::{metrics::Metrics, replica::Replicas};
+use futures::future::{join_all, join4};
+use shoal_peer::message::{AnnounceEviction, PeerError};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+/// How often an idle part of this work looks for more. The store wakes nobody, which would cost each hit and each eviction.
+const IDLE: Duration = Duration::from_millis(100);
+/// How long another node has to answer a report or an announcement.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Works until `shutdown`.
+pub(crate) async fn run(replicas: Replicas, metrics: Arc<Metrics>, shutdown: CancellationToken) {
+    let replicas = &replicas;
+    let work = join4(
+        follow_homes(replicas),
+        announce_eviction(replicas),
+        reports::send_each(replicas, &metrics),
+        replicas.peers.cores.in_background(handover::follow_owners(replicas)),
+    );
+    tokio::select! {
+        biased;
+        () = shutdown.cancelled() => {}
+        _ = work => {}
+    }
+}
+
+/// Tells the store which of its copies are extra.
+async fn follow_homes(Replicas { local, .. }: &Replicas) {
+    let mut views = local.cluster.subscribe();
+    loop {
+        let view = views.borrow_and_update().clone();
+        if view.members().len() > 1 && view.my_index().is_some() {
+            local.store.share_keys(|vnode| owners::has_other_home(&view, vnode));
+        }
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Once this node has evicted a value, tells that to each living node, and again to each that has been away.
+async fn announce_eviction(Replicas { local, peers }: &Replicas) {
+    while !local.store.evicts_shared_keys() {
+        sleep(IDLE).await;
+    }
+    local.vnodes.popularity.note_eviction();
+    let mut told = BTreeSet::new();
+    loop {
+        let view = local.cluster.view();
+        let others = view.nodes().values().filter(|node| node.live && node.node_id != *view.me());
+        let others =
+            BTreeSet::from_iter(others.map(|node| (node.node_id.clone(), node.generation, node.ready)));
+        told.retain(|node| others.contains(node));
+        let untold = Vec::from_iter(others.difference(&told).cloned());
+        let replies =
+            join_all(untold.iter().map(|(node, ..)| peers.ask(node, AnnounceEviction, TIMEOUT))).await;
+        told.extend(
+            untold.into_iter().zip(replies).filter(|it| it.1 != Err(PeerError::NoReply)).map(|it| it.0),
+        );
+        sleep(IDLE).await;
+    }
+}

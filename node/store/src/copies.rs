@@ -1,0 +1,63 @@
+//! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/copies.rs` has the rules.
+
+use crate::Store;
+use shoal_proto::types::Vnode;
+
+/// What clients have lately found in a store.
+#[derive(Debug, Default)]
+pub struct Hits {
+    /// The vnodes and hashes of the keys that have become popular, or have proved to be so still, with their recent hits.
+    pub popular: Vec<((Vnode, u64), u8)>,
+    /// The vnodes and hashes of one hit in [`HITS_SAMPLED`](crate::limits::HITS_SAMPLED).
+    pub sampled: Vec<(Vnode, u64)>,
+    /// How many hits there were.
+    pub served: u64,
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Tells the store that its keys have other owners too, and for which vnodes one of those is the home. It does
+    /// nothing unless the policy evicts by use.
+    pub fn share_keys(&self, has_other_home: impl Fn(Vnode) -> bool) {
+        let Some(lists) = self.layout.policy.copy_lists() else { return };
+        self.agreement.set_homes(has_other_home);
+        self.shards.iter().for_each(|shard| shard.lock().share_keys(lists));
+    }
+
+    /// The hits since the last call. The store collects them from the first call on.
+    #[must_use]
+    pub fn take_hits(&self) -> Hits {
+        let mut hits = Hits::default();
+        self.shards.iter().for_each(|shard| shard.lock().take_hits(&mut hits));
+        hits
+    }
+
+    /// Counts the `hits` that a client's copy of a value has served.
+    pub fn count_hits_on_copies(&self, vnode: Vnode, hash: u64, hits: u32) {
+        self.lock_shard(hash).count_hits_on_copies(vnode, hash, hits.try_into().unwrap_or(u8::MAX));
+    }
+
+    /// Makes a key popular with its next hit, because hot copies on other nodes serve most of its reads.
+    pub fn note_hot(&self, hash: u64) {
+        self.lock_shard(hash).note_hot(hash);
+    }
+
+    /// Keeps a key that is popular on another owner. It `is_inherited` if the reason is a change among the owners, and no hit.
+    /// Returns whether the store lacks it.
+    #[must_use]
+    pub fn note_popular(&self, key: (Vnode, u64), hits: u8, is_inherited: bool) -> bool {
+        self.lock_shard(key.1).note_popular(key, hits, is_inherited)
+    }
+
+    /// The recent hits of the key with this hash, if it is popular.
+    #[must_use]
+    pub fn popular_hits(&self, hash: u64) -> Option<u8> {
+        self.lock_shard(hash).popular_hits(hash)
+    }
+
+    /// Whether the key with this hash has a value, in memory or on flash.
+    #[must_use]
+    pub fn holds(&self, vnode: Vnode, hash: u64) -> bool {
+        self.lock_shard(hash).holds(vnode, hash)
+    }
+}

@@ -1,0 +1,149 @@
+//! Pure: which keys of a shard are *popular*, because clients read them often on this owner or on another.
+//!
+//! A key is marked as popular after a few hits, and stays so for some periods. It is marked at most once in each, so a million
+//! hits cost no more than ten. A period ends when a fixed part of the values has been marked, which halves all counts. So the
+//! popular keys always fit their share of the memory, and the bar rises when more keys compete for it.
+//!
+//! The policies' own counts would not do: LRU has none, and W-TinyLFU counts a burst of hits as one.
+
+use prefetch_index::prefetch_index;
+
+/// The hits that make a key popular.
+const POPULAR_HITS: u8 = 2;
+const MAX_HITS: u8 = 15;
+/// How many periods a mark lasts, the present one included.
+const PERIODS: u8 = 3;
+/// A period ends once this part of the values has been marked...
+const MARKED_PERCENT: u64 = 20;
+/// ...or after so many hits and evictions for each value.
+const EVENTS_PER_VALUE: u64 = 8;
+/// A shard with few large values would otherwise end a period with each mark.
+const FEWEST_VALUES: u64 = 256;
+const WAYS: usize = 4;
+/// The rows of a new table. They find the hottest keys, and stay in the processor's cache.
+const FIRST_ROWS: usize = 1024;
+
+/// From the top: 2 bits of the periods that its mark has left, 4 of hits, and 10 of the key's hash. The least cell of a row goes first.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Cell(u16);
+
+impl Cell {
+    fn new(periods: u8, hits: u8, check: u16) -> Self {
+        Self(u16::from(periods) << 14 | u16::from(hits.min(MAX_HITS)) << 10 | check)
+    }
+
+    fn periods(self) -> u8 {
+        (self.0 >> 14) as u8
+    }
+
+    fn hits(self) -> u8 {
+        (self.0 >> 10) as u8 & MAX_HITS
+    }
+
+    fn check(self) -> u16 {
+        self.0 % (1 << 10)
+    }
+}
+
+/// Hits and marks by the hashes of keys. It may forget a key, and takes about one other key in 250 for it.
+pub(crate) struct RecentHits {
+    rows: Box<[[Cell; WAYS]]>,
+    values: u64,
+    /// How much of the period is over, in hits and evictions.
+    events: u64,
+}
+
+impl RecentHits {
+    /// A table of at most `bytes`.
+    pub(crate) fn new(bytes: u64) -> Self {
+        let rows = FIRST_ROWS.min(rows_in(bytes));
+        Self { rows: vec![Default::default(); rows].into(), values: (rows * WAYS) as u64, events: 0 }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        size_of_val(&*self.rows) as u64
+    }
+
+    /// Suits the table to a shard that has room for so many `values`, within `bytes`. Each key keeps its cell.
+    pub(crate) fn resize(&mut self, values: u64, bytes: u64) {
+        let rows = (2 * values as usize / WAYS).next_power_of_two().min(rows_in(bytes));
+        if rows > self.rows.len() {
+            self.rows = self.rows.repeat(rows / self.rows.len()).into();
+        }
+        self.values = values.max(FEWEST_VALUES).min((self.rows.len() * WAYS) as u64);
+    }
+
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64) {
+        prefetch_index(&self.rows, self.row(hash));
+    }
+
+    /// Counts `hits` of a key. Returns all its hits if it is due to be [marked](Self::mark).
+    #[inline]
+    pub(crate) fn count(&mut self, hash: u64, hits: u8) -> Option<u8> {
+        self.age(1);
+        let cell = self.cell(hash);
+        *cell = Cell::new(cell.periods(), cell.hits().saturating_add(hits), cell.check());
+        (cell.hits() >= POPULAR_HITS && cell.periods() < PERIODS).then_some(cell.hits())
+    }
+
+    /// Marks a key that has just had the last of so many `hits`.
+    pub(crate) fn mark(&mut self, hash: u64, hits: u8) {
+        if self.cell(hash).periods() < PERIODS {
+            self.age(EVENTS_PER_VALUE * 100 / MARKED_PERCENT);
+        }
+        self.inherit(hash, hits);
+    }
+
+    /// Marks a key that has been popular elsewhere. Such keys come all at once, and must not end the marks of the others.
+    pub(crate) fn inherit(&mut self, hash: u64, hits: u8) {
+        let cell = self.cell(hash);
+        *cell = Cell::new(PERIODS, cell.hits().max(hits), cell.check());
+    }
+
+    /// The hits of a key, if it is popular.
+    #[inline]
+    pub(crate) fn of_popular(&self, hash: u64) -> Option<u8> {
+        let cell = self.rows[self.row(hash)].iter().find(|cell| cell.check() == check(hash))?;
+        (cell.periods() > 0).then_some(cell.hits())
+    }
+
+    /// Lets the time of so many hits or evictions pass.
+    #[inline]
+    pub(crate) fn age(&mut self, events: u64) {
+        self.events += events;
+        if self.events >= self.values * EVENTS_PER_VALUE {
+            self.events = 0;
+            for cell in self.rows.as_flattened_mut() {
+                *cell = Cell::new(cell.periods().saturating_sub(1), cell.hits() / 2, cell.check());
+            }
+        }
+    }
+
+    /// The key's cell, which it may have to take from another key.
+    #[inline]
+    fn cell(&mut self, hash: u64) -> &mut Cell {
+        let row = &mut self.rows[self.row(hash)];
+        let way = row.iter().position(|cell| cell.check() == check(hash)).unwrap_or_else(|| {
+            let least = (0..WAYS).min_by_key(|way| row[*way]).unwrap_or(0);
+            row[least] = Cell::new(0, 0, check(hash));
+            least
+        });
+        &mut row[way]
+    }
+
+    #[inline]
+    fn row(&self, hash: u64) -> usize {
+        hash as usize & (self.rows.len() - 1)
+    }
+}
+
+/// The upper bits of a hash choose the shard, and the lower ones the row.
+#[inline]
+fn check(hash: u64) -> u16 {
+    Cell((hash >> 32) as u16).check()
+}
+
+fn rows_in(bytes: u64) -> usize {
+    1 << (bytes as usize / size_of::<[Cell; WAYS]>()).max(1).ilog2()
+}

@@ -1,0 +1,171 @@
+//! A store among other owners: which copies go first and last, refetches, and held locks.
+
+use super::*;
+
+const BYTES: u64 = 1 << 20;
+/// About so many values of [`write`] fit.
+const VALUES: usize = 1_600;
+/// The vnode whose home is another owner.
+const THERE: Vnode = Vnode(1);
+const LATER: Option<UnixMillis> = Some(UnixMillis(NOW.0 + 3_600_000));
+
+fn sharing(policy: MemoryPolicy) -> Store {
+    let store = store_with(policy, BYTES, 0.05);
+    store.share_keys(|vnode| vnode == THERE);
+    assert!(store.take_hits().popular.is_empty());
+    store
+}
+
+fn each_by_use() -> impl Iterator<Item = (&'static str, Store)> {
+    MemoryPolicy::all().filter(|it| it.copy_lists().is_some()).map(|it| (it.name(), sharing(it)))
+}
+
+fn keys(prefix: &str, count: usize) -> Vec<Key> {
+    (0..count).map(|n| key(&format!("{prefix}{n}"))).collect()
+}
+
+fn write(store: &Store, vnode: Vnode, keys: &[Key]) {
+    let entry = value(1, LATER, vec![0; 400]);
+    for key in keys {
+        store.put_copy(vnode, key, &entry, Cause::User, Holders::Several, NOW);
+    }
+    store.check();
+}
+
+fn count_held(store: &Store, vnode: Vnode, keys: &[Key]) -> usize {
+    keys.iter().filter(|key| store.holds(vnode, store.hash(key))).count()
+}
+
+#[test]
+fn extra_copies_stay_while_there_is_room_and_then_go_before_all_others() {
+    for (policy, store) in each_by_use() {
+        let (home, read, extra) = (keys("home", VALUES / 2), keys("read", 50), keys("extra", VALUES / 4));
+        write(&store, HERE, &home);
+        write(&store, THERE, &[&read[..], &extra].concat());
+        assert!(read.iter().all(|key| store.get(THERE, key, NOW).is_some()));
+        assert_eq!(count_held(&store, THERE, &extra), extra.len(), "{policy}");
+        assert!(!store.evicts_shared_keys());
+        write(&store, THERE, &keys("flood", 2 * VALUES));
+        assert!(store.evicts_shared_keys());
+        assert_eq!(count_held(&store, HERE, &home), home.len(), "{policy}");
+        assert_eq!([&read, &extra].map(|keys| count_held(&store, THERE, keys)), [50, 0], "{policy}");
+    }
+}
+
+#[test]
+fn a_key_that_is_popular_elsewhere_outlasts_a_flood_until_other_keys_take_its_place() {
+    for (policy, store) in each_by_use() {
+        let popular = keys("popular", 100);
+        write(&store, THERE, &popular);
+        assert!(popular.iter().all(|key| !store.note_popular((THERE, store.hash(key)), 2, false)));
+        write(&store, THERE, &keys("flood", 2 * VALUES));
+        assert_eq!(count_held(&store, THERE, &popular), 100, "{policy}");
+        assert!(keys("next", 2 * VALUES).iter().all(|key| store.note_popular(
+            (THERE, store.hash(key)),
+            2,
+            false
+        )));
+        write(&store, THERE, &keys("more", VALUES / 4));
+        assert!(count_held(&store, THERE, &popular) < 5, "{policy}");
+    }
+}
+
+#[test]
+fn a_large_new_value_displaces_popular_ones_rather_than_itself() {
+    for (policy, store) in each_by_use() {
+        let popular = keys("popular", VALUES / 2);
+        write(&store, THERE, &popular);
+        assert!(popular.iter().all(|key| !store.note_popular((THERE, store.hash(key)), 2, true)));
+        put(&store, "a", value(1, LATER, vec![0; BYTES as usize * 2 / 3]), Cause::User);
+        assert_eq!(held(&store), "a", "{policy}");
+    }
+}
+
+#[test]
+fn a_key_is_reported_once_for_many_hits_here_or_on_copies() {
+    let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", 4));
+    write(&store, HERE, &keys);
+    let hashes = Vec::from_iter(keys.iter().map(|key| store.hash(key)));
+    store.note_hot(hashes[2]);
+    for (key, hits) in keys.iter().zip([1, 50, 1]) {
+        assert!((0..hits).all(|_| store.get(HERE, key, NOW).is_some()));
+    }
+    store.count_hits_on_copies(HERE, hashes[3], 1_000);
+    let Hits { popular, served, .. } = store.take_hits();
+    assert_eq!(Vec::from_iter(popular.iter().map(|((_, hash), _)| *hash)), hashes[1..]);
+    assert_eq!(served, 52);
+}
+
+/// Deletes `a` at second 10, and forgets that once it is settled.
+fn delete_and_settle(store: &Store) {
+    put(store, "a", Entry::tombstone(tag(10)), Cause::User);
+    store.adopt(HERE, Watermarks { settled: Some(tag(20)), ..Watermarks::default() });
+    store.expire(NOW, usize::MAX);
+    assert_eq!(store.look(HERE, &key("a"), NOW), Found::Nothing);
+}
+
+/// Whether a store that has confirmed second 5 takes `entry` back from a source that has `confirmed` so many.
+fn refetches(before: fn(&Store), meanwhile: fn(&Store), entry: Entry, confirmed: u64) -> bool {
+    let store = sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru));
+    store.adopt(HERE, Watermarks { confirmed: Some(tag(5)), ..Watermarks::default() });
+    before(&store);
+    let refetch = store.begin_refetch(HERE, store.hash(&key("a"))).unwrap();
+    meanwhile(&store);
+    assert!(store.begin_refetch(HERE, refetch.hash).is_none(), "the first answer would pass for the second");
+    let is_stored = refetch.finish(&key("a"), &entry, Some(tag(confirmed)), NOW);
+    assert_eq!(store.holds(HERE, refetch.hash), is_stored);
+    store.check();
+    is_stored
+}
+
+#[test]
+fn a_refetch_brings_back_nothing_that_was_deleted_replaced_missed_or_has_expired() {
+    let nothing: fn(&Store) = |_| ();
+    let evict_newer: fn(&Store) =
+        |store| store.put_eviction_record(HERE, store.hash(&key("a")), small(10).rank(), NOW);
+    assert!(refetches(nothing, nothing, small(1), 5));
+    assert!(!refetches(nothing, delete_and_settle, small(1), 5));
+    assert!(!refetches(delete_and_settle, nothing, small(1), 5));
+    assert!(refetches(delete_and_settle, nothing, small(11), 20));
+    assert!(!refetches(evict_newer, nothing, small(1), 5));
+    assert!(refetches(evict_newer, nothing, small(10), 5));
+    assert!(!refetches(nothing, |store| assert!(store.vouch_for_miss(&key("a"), tag(9))), small(1), 5));
+    assert!(!refetches(nothing, nothing, value(1, Some(NOW), "v"), 5));
+    let edit = |ballot| Entry::edit(tag(1), tag(ballot), Some((Value::new("v").unwrap(), None)));
+    assert_eq!([4, 6].map(|ballot| refetches(nothing, nothing, edit(ballot), 5)), [true, false]);
+}
+
+#[test]
+fn a_source_guards_the_writes_and_refuses_the_rounds_that_its_target_had_seen() {
+    for (second, is_late) in [(7, true), (9, false)] {
+        let (store, key) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), key("a"));
+        store.seal(HERE, Tag::FIRST);
+        write(&store, HERE, std::slice::from_ref(&key));
+        assert!(store.serve_refetch(HERE, store.hash(&key), tag(8), NOW).is_some());
+        store.put_copy(HERE, &key, &small(second), Cause::User, Holders::Several, NOW);
+        write(&store, HERE, &keys("flood", 3 * VALUES));
+        assert_eq!(store.look(HERE, &key, NOW) != Found::Nothing, is_late);
+        assert_eq!(store.vouch_for_miss(&key, tag(second)), !is_late);
+    }
+}
+
+#[test]
+fn held_locks_outlast_a_flood_within_their_share() {
+    let lock = |ballot, expiry| {
+        Entry::edit(tag(1), tag(ballot), Some((Value::new("lock:1234567890123456").unwrap(), expiry)))
+    };
+    for policy in MemoryPolicy::all().filter(|it| EvictionPolicy::from(*it) != EvictionPolicy::NoEviction) {
+        let store = store_with(policy, BYTES, 0.05);
+        let admitted = keys("lock", 2 * VALUES).into_iter().take_while(|key| store.admits_lock(key));
+        let locks = Vec::from_iter(
+            admitted.inspect(|key| _ = store.put(HERE, key, lock(1, LATER), Cause::User, NOW)),
+        );
+        assert!(store.has_many_locks() && (1_000..1_500).contains(&locks.len()), "{}", locks.len());
+        write(&store, HERE, &keys("flood", 2 * VALUES));
+        assert_eq!(count_held(&store, HERE, &locks), locks.len(), "{policy:?}");
+        for (key, ended) in locks.iter().zip([lock(2, None), Entry::tombstone(tag(2))]) {
+            store.put(HERE, key, ended, Cause::User, NOW);
+            assert!(store.admits_lock(key) && !store.has_many_locks(), "{policy:?}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! A full cluster with default settings keeps its popular keys and its locks.
+
+use crate::support::{
+    cluster::{TestCluster, ask, eventually},
+    raw::http_get,
+};
+use redis::Value;
+use shoal_node::store::{EvictionPolicy, MemoryPolicy};
+
+/// A node has room for about so many values of a [`flood`].
+const VALUES: usize = 240;
+const POPULAR: usize = 20;
+
+async fn start(policy: EvictionPolicy) -> TestCluster {
+    let mut cluster = TestCluster::prepare(3, |config| (config.vnodes, config.max_memory) = (16, 2 << 20));
+    for i in 0..3 {
+        cluster.nodes[i].options.memory_policy = Some(MemoryPolicy::AllKeys(policy));
+        cluster.start_node(i).await;
+    }
+    wait_linked(&cluster).await;
+    cluster
+}
+
+async fn wait_linked(cluster: &TestCluster) {
+    cluster.wait_known().await;
+    eventually("all links stand", async || (0..3).all(|i| cluster.metric(i, "shoal_peers_up") == 2)).await;
+}
+
+/// Sends a command `count` times through `node`, with its number for `#`. Returns how many replies are not nil.
+async fn each(cluster: &TestCluster, node: usize, count: usize, command: &str) -> usize {
+    let (client, mut found) = (cluster.connect(node).await, 0);
+    for n in 0..count {
+        let reply: Value = ask(&client, &command.replace('#', &n.to_string())).await.unwrap();
+        found += usize::from(reply != Value::Nil);
+    }
+    found
+}
+
+async fn flood(cluster: &TestCluster, name: &str, count: usize) {
+    let (mut client, value) = (cluster.connect(0).await, vec![b'x'; 7_000]);
+    for n in 0..count {
+        redis::cmd("SET").arg(format!("{name}:{n}")).arg(&value).exec_async(&mut client).await.unwrap();
+    }
+}
+
+/// How many of the first `count` keys of this `name` have exactly so many copies.
+fn with_copies(cluster: &TestCluster, name: &str, count: usize, copies: usize) -> usize {
+    let held = [0, 1, 2].map(|i| cluster.held(i));
+    let holders = |n| held.iter().filter(|held| held.contains_key(format!("{name}:{n}").as_bytes())).count();
+    (0..count).filter(|n| holders(*n) == copies).count()
+}
+
+/// Leaves one copy of each key `page:N`, on its home.
+async fn leave_sole_copies(cluster: &TestCluster) {
+    each(cluster, 0, POPULAR, "SET page:# value").await;
+    flood(cluster, "cold", 3 * VALUES / 2).await;
+    eventually("extra copies are evicted", async || with_copies(cluster, "page", POPULAR, 1) == POPULAR)
+        .await;
+}
+
+async fn make_popular(cluster: &TestCluster) {
+    eventually("each popular key has a second copy", async || {
+        each(cluster, 0, POPULAR, "GET page:#").await == POPULAR
+            && with_copies(cluster, "page", POPULAR, 1) == 0
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn popular_keys_get_their_second_copies_back_and_outlive_two_deaths() {
+    let mut cluster = start(EvictionPolicy::WTinyLfu).await;
+    leave_sole_copies(&cluster).await;
+    let client = cluster.connect(0).await;
+    eventually("a scan finds the sole copies of all owners", async || {
+        ask::<Vec<String>>(&client, "KEYS page:*").await.unwrap().len() == POPULAR
+    })
+    .await;
+    make_popular(&cluster).await;
+    assert!((0..3).map(|i| cluster.metric(i, "shoal_refetched_values_total")).sum::<u64>() >= POPULAR as u64);
+    cluster.kill_node(0).await;
+    let pages = |i| cluster.held(i).keys().filter(|key| key.starts_with(b"page:")).count();
+    eventually("the survivors copy them without a read", async || [1, 2].map(pages) == [POPULAR; 2]).await;
+    cluster.kill_node(1).await;
+    assert_eq!(each(&cluster, 2, POPULAR, "GET page:#").await, POPULAR);
+}
+
+#[tokio::test]
+async fn popular_keys_outlive_a_rolling_restart_without_snapshots() {
+    let mut cluster = start(EvictionPolicy::Lru).await;
+    leave_sole_copies(&cluster).await;
+    make_popular(&cluster).await;
+    flood(&cluster, "more", 3 * VALUES).await;
+    for i in 0..3 {
+        cluster.stop_node(i).await;
+        cluster.start_node(i).await;
+        wait_linked(&cluster).await;
+    }
+    assert_eq!(with_copies(&cluster, "page", POPULAR, 0), 0);
+}
+
+#[tokio::test]
+async fn the_hits_of_sole_copies_count_as_at_risk() {
+    let (cluster, mut turn) = (start(EvictionPolicy::Lru).await, 0);
+    eventually("the page and the metrics tell of the risk", async || {
+        turn += 1;
+        flood(&cluster, &turn.to_string(), 2 * VALUES).await;
+        each(&cluster, 0, VALUES, &format!("EXISTS {turn}:#")).await;
+        let page: serde_json::Value =
+            serde_json::from_str(&http_get(cluster.http(1), "/cluster.json").await.1).unwrap();
+        let shares =
+            page["hits_at_risk"].as_object().into_iter().flatten().map(|(_, it)| it.as_f64().unwrap());
+        shares.sum::<f64>() > 0.5 && cluster.metric(2, "shoal_recent_sole_hits") > 0
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn held_locks_are_not_evicted_and_one_beyond_their_share_is_refused() {
+    let cluster = start(EvictionPolicy::Lru).await;
+    let (client, padding) = (cluster.connect(0).await, "x".repeat(8_000));
+    let (lock, mut tokens) = (|n: usize| format!("SHOAL.LOCK {{a}}{n}{padding} 600000"), Vec::<u64>::new());
+    let refusal = loop {
+        match ask(&client, &lock(tokens.len())).await {
+            Ok(token) => tokens.push(token),
+            Err(error) => break error.to_string(),
+        }
+        assert!(tokens.len() < 40, "locks have no bound");
+    };
+    assert!(tokens.len() > 20 && refusal.contains("held locks take 10 % of max_memory"), "{refusal}");
+    flood(&cluster, "cold", 4 * VALUES).await;
+    for (n, token) in tokens.iter().enumerate() {
+        assert_eq!(ask(&client, &lock(n)).await, Ok(Value::Nil));
+        assert_eq!(ask(&client, &format!("SHOAL.RENEW {{a}}{n}{padding} {token} 600000")).await, Ok(1));
+        assert_eq!(ask(&client, &format!("SHOAL.UNLOCK {{a}}{n}{padding} {token}")).await, Ok(1));
+    }
+    assert!(ask::<u64>(&client, &lock(0)).await.unwrap() > tokens[0]);
+}
