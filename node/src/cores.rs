@@ -5,10 +5,11 @@
 //! numbers of threads. A peer's large batches spread over up to four cores.
 //!
 //! Requests come first on every core. Background work runs in the `slices` that its `budget` allows, and the `watchdog` names any task
-//! that still holds a core for long.
+//! that still holds a core for long. Busy connections take `turns`.
 
 mod budget;
 mod slices;
+mod turns;
 mod watchdog;
 
 use crate::limits;
@@ -19,6 +20,7 @@ use slices::{CountRequests, Slices};
 use std::sync::Arc;
 use tokio::{sync::Semaphore, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
+use turns::Turns;
 use watchdog::{Stalls, Watchdog, Watched};
 
 /// A task that serves all callers runs on one of these, because the runtime of a caller may stop.
@@ -29,6 +31,7 @@ pub(crate) struct Cores {
     /// Places of the work that runs [aside](Self::run_aside).
     aside: Arc<Semaphore>,
     slices: Arc<Slices>,
+    turns: Arc<Turns>,
     watchdog: Arc<Watchdog>,
 }
 
@@ -49,7 +52,13 @@ impl Cores {
         let each: Arc<[Core]> = here.into_iter().chain(started).collect();
         let (aside, slices) =
             (Semaphore::new(limits::SLOW_PROGRAMS), Slices::new(each.len().max(1), count_requests));
-        Self { each, aside: aside.into(), slices: slices.into(), watchdog: Arc::default() }
+        Self {
+            each,
+            aside: aside.into(),
+            slices: slices.into(),
+            turns: Arc::default(),
+            watchdog: Arc::default(),
+        }
     }
 
     pub(crate) fn each(&self) -> &[Core] {
@@ -92,6 +101,12 @@ impl Cores {
     pub(crate) fn in_background<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<'_, F> {
         // Unboxed, the job would take its room twice.
         self.slices.run(Box::pin(job))
+    }
+
+    /// Queues behind the other busy connections of this core, for a turn of so many `bytes`. The caller has nothing under way that
+    /// could time out.
+    pub(crate) async fn next_turn(&self, bytes: usize) {
+        self.turns.next(bytes).await;
     }
 
     /// Tells background work that this node serves the clients of other nodes.

@@ -15,6 +15,7 @@
 //!
 //! An overloaded node:
 //!
+//! - starts only the requests that it can finish in time, and lets busy connections take turns.
 //! - accepts one new connection per port every 10 ms, so connected clients come first. Up to 1,024 (or `net.core.somaxconn`) more
 //!   wait in the system's backlog; others retry after a second or more.
 //! - drops work whose caller no longer waits. Over gRPC that is the case once three quarters of the caller's time have passed.
@@ -47,6 +48,15 @@ pub use shoal_peer::limits::{
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
 pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
+
+/// Plain reads and writes that a core may have under way at other nodes after a rest: those of one whole pipeline.
+pub(crate) const INITIAL_WINDOW: usize = RESP_BATCH;
+/// The most that all cores together may have. As atomic operations, they fit the queue of one link.
+pub(crate) const NODE_WINDOW: usize = ATOMIC_WEIGHT * PEER_QUEUE;
+/// The window of each core may grow to so many, however many cores there are.
+pub(crate) const CORE_WINDOW: usize = 4 * INITIAL_WINDOW;
+/// An atomic operation counts as so many of them.
+pub(crate) const ATOMIC_WEIGHT: usize = 4;
 
 /// Backups of single-slot databases that a node leads at once.
 pub(crate) const UNDO_LOGS: usize = 4;
@@ -241,6 +251,12 @@ pub const RESP_CHUNK_BYTES: usize = 256 * 1024;
 pub const RESP_SHARED_BYTES: usize = 64 * 1024;
 /// Bytes that one RESP connection may move before others have their turn, and the most that it reads at once: some ten microseconds.
 pub const RESP_TURN_BYTES: usize = 128 * 1024;
+/// A command counts as so many more of these bytes.
+pub(crate) const COMMAND_TURN_BYTES: usize = RESP_TURN_BYTES / RESP_BATCH;
+/// So many do not count each time that a client has waited for all its replies. A modest client thus never queues for a turn.
+pub(crate) const FREE_TURN_BYTES: usize = RESP_TURN_BYTES / 16;
+/// A connection that reads so many at once queues before it runs them. Otherwise a burst would have its first turns all together.
+pub(crate) const BUSY_READ_BYTES: usize = FREE_TURN_BYTES / 2;
 /// Items of a reply beyond which it is encoded in slices of that size.
 pub(crate) const RESP_SLICE_ITEMS: usize = 8_192;
 /// Pieces that replies are given to the socket in, at most at once.

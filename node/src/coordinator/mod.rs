@@ -8,6 +8,7 @@
 //! - `lease` lets one caller load a missing value.
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
+//! - `admission` tells frontends how many requests they may start.
 //! - `late_owners` tells reads and rounds which owners to pass over.
 //! - `suspects` names the owners behind an error or a delay.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
@@ -19,6 +20,7 @@
 //! most 1 s. A deletion, and a change of expiry that has found a value, wait 50 ms.
 
 mod activity;
+mod admission;
 mod api;
 mod atomic;
 mod budget;
@@ -48,6 +50,7 @@ pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
 pub(crate) use activity::Activity;
+pub(crate) use admission::{Permit, weight};
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use atomic::AtomicRequest;
 pub(crate) use confirm::Confirmation;
@@ -112,6 +115,7 @@ pub struct Coordinator {
     hints: Arc<Hints>,
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
+    pub(crate) admission: admission::Admission,
     samples: Samples,
     edited: EditedSlots,
     stopping_leader: quorum::StoppingLeader,
@@ -164,6 +168,11 @@ impl Coordinator {
         ));
         leader.replication.connect(deliveries.clone(), config.live.clone());
         Self {
+            admission: admission::Admission::new(
+                replicas.peers.cores.count(),
+                config.live.clone(),
+                metrics.clone(),
+            ),
             cluster,
             replicas,
             hints,
@@ -262,7 +271,7 @@ impl Coordinator {
     }
 
     /// How long a request with these options may take.
-    fn timeout(&self, options: &RequestOptions) -> Duration {
+    pub(crate) fn timeout(&self, options: &RequestOptions) -> Duration {
         self.config.live.patience(options.timeout)
     }
 

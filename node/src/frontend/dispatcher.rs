@@ -1,5 +1,6 @@
 //! One frontend's way to the coordinator: runs its commands and counts them.
 
+mod admission;
 mod batches;
 mod logging;
 
@@ -147,6 +148,20 @@ impl Dispatcher {
     /// # Errors
     /// What the coordinator could not do.
     pub async fn execute(
+        &self,
+        command: Command,
+        options: &RequestOptions,
+    ) -> Result<Reply, CoordinatorError> {
+        let Some((mut permit, waited)) = self.admit(self.weight(&command, options), options.timeout).await
+        else {
+            return self.refuse(&command, options);
+        };
+        let answer = self.execute_admitted(command, &admission::after(waited, *options)).await;
+        permit.finish(1);
+        answer
+    }
+
+    async fn execute_admitted(
         &self,
         command: Command,
         options: &RequestOptions,
@@ -486,6 +501,7 @@ fn edit_level(is_at_one: bool) -> Consistency {
     if is_at_one { Consistency::One } else { Consistency::Quorum }
 }
 
+/// RESP pipelines call this, and have admitted their commands themselves.
 impl Backend for Dispatcher {
     fn dispatcher(&self) -> Option<&Dispatcher> {
         Some(self)
@@ -640,7 +656,7 @@ impl Backend for Dispatcher {
         command: Command,
         options: RequestOptions,
     ) -> BoxFuture<'_, Result<Reply, CoordinatorError>> {
-        async move { Dispatcher::execute(self, command, &options).await }.boxed()
+        async move { self.execute_admitted(command, &options).await }.boxed()
     }
 
     fn await_writes(&self) -> Option<BoxFuture<'static, ()>> {
@@ -648,6 +664,6 @@ impl Backend for Dispatcher {
     }
 
     fn execute_each(&self, commands: Vec<Waiting>) -> BoxStream<'_, Answered> {
-        self.execute_each(commands).boxed()
+        self.execute_in_batches(commands, |_, _, _| 0).boxed()
     }
 }

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 /// At one sample a second: long enough for an operator to ask after an error, and short enough to show that a remedy works.
 const SAMPLES: usize = 30;
 
-/// Requests, failed requests, refused writes, and datagrams with another secret and of another cluster.
-pub(super) type Counts = [u64; 5];
+/// Requests, failed requests, refused writes, datagrams with another secret and of another cluster, and throttled requests.
+pub(super) type Counts = [u64; 6];
 
 #[derive(Default)]
 pub(super) struct Recent {
@@ -36,9 +36,9 @@ mod tests {
     fn trouble_shows_at_once_and_is_forgotten_later() {
         let mut recent = Recent::default();
         for _ in 0..=SAMPLES {
-            assert_eq!(recent.growth([7; 5]), [7; 5]);
-            recent.note([7; 5]);
+            assert_eq!(recent.growth([7; 6]), [7; 6]);
+            recent.note([7; 6]);
         }
-        assert_eq!(recent.growth([9, 7, 7, 7, 7]), [2, 0, 0, 0, 0]);
+        assert_eq!(recent.growth([9, 7, 7, 7, 7, 7]), [2, 0, 0, 0, 0, 0]);
     }
 }

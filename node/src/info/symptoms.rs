@@ -7,6 +7,15 @@ use crate::{
 };
 use shoal_peer::message::{GetSymptoms, Symptoms};
 
+/// Fewer throttled requests are a short burst.
+const NOTABLE_THROTTLING: u64 = 5_000;
+
+/// What a node says that has `throttled` most of its recent `requests`.
+fn overload(throttled: u64, requests: u64) -> Option<String> {
+    (throttled > NOTABLE_THROTTLING.max(requests / 2))
+        .then(|| "is overloaded, and slows its clients down; `shoal top` names the busiest".into())
+}
+
 impl NodeFacts {
     pub(super) fn counts(&self) -> Counts {
         let Parts { metrics, local, gossip, .. } = &self.parts;
@@ -17,14 +26,16 @@ impl NodeFacts {
             local.store.stats().refused.full,
             gossip.refused_bad_seal + gossip.refused_unsealed,
             gossip.refused_other_cluster,
+            metrics.throttled_requests.get(),
         ]
     }
 
     pub(super) fn own_symptoms(&self) -> Symptoms {
         let (counts, unsaved, notice) =
             (self.counts(), self.parts.local.ring.save_error(), self.inner_notice());
-        let [requests, failed_requests, refused_writes, other_secret, other_cluster] =
+        let [requests, failed_requests, refused_writes, other_secret, other_cluster, throttled] =
             self.pulse.lock().recent.growth(counts);
+        let notice = notice.or_else(|| overload(throttled, requests));
         Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
     }
 
@@ -60,5 +71,16 @@ impl NodeFacts {
             nodes: self.status().nodes.into_iter().map(node).collect(),
             keys_without_quorum: self.keys_without_quorum(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_is_no_overload() {
+        let counts = [(900, 1_000), (60_000, 1_000_000), (60_000, 100_000)];
+        assert_eq!(counts.map(|(throttled, all)| overload(throttled, all).is_some()), [false, false, true]);
     }
 }

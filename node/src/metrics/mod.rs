@@ -77,6 +77,8 @@ metrics! {
     backup_interval: Gauge = "backup_interval" in Seconds;
     /// Lines of the log that were dropped because standard error was stalled, closed or full.
     log_lines_dropped: Counter = "log_lines_dropped";
+    /// Requests that ran while the node held others back, because it had as many under way as it could finish in time.
+    throttled_requests: Counter = "throttled_requests";
     /// Requests whose level was out of reach.
     unavailable: Counters<Consistency> = "coordinator_unavailable";
     /// Requests whose deadline passed.

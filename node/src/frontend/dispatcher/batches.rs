@@ -1,6 +1,6 @@
 //! Runs the plain reads and writes of a frontend in [`Batch`]es, and counts them.
 
-use super::{Answered, Dispatcher, Waiting, logging::job_name};
+use super::{Answered, Dispatcher, Waiting, admission, logging::job_name};
 use crate::{
     coordinator::{
         Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply, TraceEvent, is_dump,
@@ -79,22 +79,41 @@ impl Dispatcher {
 
     /// Runs commands that were handed back side by side: plain reads and writes in batches. Answers come as they are known.
     pub fn execute_each(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
+        self.execute_in_batches(commands, Self::weight)
+    }
+
+    /// Each batch waits for room for the `weight` of its commands.
+    pub(super) fn execute_in_batches(
+        &self,
+        commands: Vec<Waiting>,
+        weight: fn(&Self, &Command, &RequestOptions) -> usize,
+    ) -> impl Stream<Item = Answered> + Send + use<> {
         let dispatcher = self.clone();
         async_stream::stream! {
             let (dispatcher, coordinator) = (&dispatcher, &dispatcher.coordinator);
             let mut commands = commands.into_iter();
             while commands.len() > 0 {
                 let expected = commands.len().min(limits::BATCH_IN_FLIGHT);
+                let next = &commands.as_slice()[..expected];
+                let weight = next.iter().map(|(_, command, options)| weight(dispatcher, command, options)).sum();
+                let patience = next.iter().filter_map(|(_, _, options)| options.timeout).min();
+                let Some((mut permit, waited)) = dispatcher.admit(weight, patience).await else {
+                    for (place, command, options) in commands {
+                        yield (place, dispatcher.refuse(&command, &options));
+                    }
+                    break;
+                };
                 let mut batch = coordinator.batch(coordinator.known_micros(), expected);
                 let (mut places, mut others) = (Vec::with_capacity(expected), FuturesUnordered::new());
                 for (place, command, options) in commands.by_ref().take(expected) {
+                    let options = admission::after(waited, options);
                     match dispatcher.job_of(command) {
                         Ok((key, job)) => {
                             batch.add(key, job, &options);
                             places.push(place);
                         }
                         Err(command) => {
-                            others.push(async move { (place, dispatcher.execute(command, &options).await) }.boxed());
+                            others.push(async move { (place, dispatcher.execute_admitted(command, &options).await) }.boxed());
                         }
                     }
                     // A read at a quorum holds this node's copy while it waits.
@@ -111,6 +130,7 @@ impl Dispatcher {
                     };
                     yield answered;
                 }
+                permit.finish(expected);
             }
         }
     }

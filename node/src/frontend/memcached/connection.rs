@@ -144,7 +144,7 @@ impl<'a> Connection<'a> {
                 Next::Read if self.input.is_empty() => self.input = BytesMut::new(),
                 Next::Read => {}
                 Next::Go => {
-                    tokio::task::yield_now().await;
+                    self.dispatcher.cores().next_turn(limits::RESP_TURN_BYTES).await;
                     continue;
                 }
                 Next::End(ending) => return Ok(ending),
@@ -157,6 +157,7 @@ impl<'a> Connection<'a> {
             };
             match read {
                 Ok(Ok(0)) => return Ok(Ending::Left),
+                Ok(Ok(count @ limits::BUSY_READ_BYTES..)) => self.dispatcher.cores().next_turn(count).await,
                 Ok(count) => drop(count?),
                 Err(_) => return Ok(late),
             }

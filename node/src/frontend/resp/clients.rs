@@ -185,7 +185,8 @@ impl Clients {
         }
     }
 
-    fn exceed(&self, limit: usize) -> bool {
+    /// Whether all together hold more than `limit` bytes.
+    pub(super) fn exceed(&self, limit: usize) -> bool {
         self.held.load(Relaxed).saturating_mul(UNIT) > limit
     }
 

@@ -166,12 +166,14 @@ struct Connection<'a> {
     watch: Watch,
     /// Present once commands are measured.
     meter: Option<Box<Meter<'a>>>,
-    /// Bytes that came and went since others had their turn. A slow program counts as bytes, too.
+    /// Bytes that came and went since others had their turn. Commands and slow programs count as bytes, too.
     work: usize,
     /// It has sent `SHOAL.DUMP`.
     is_backup: bool,
     /// Nothing more is read; what was is still answered.
     stopping: Option<Ending>,
+    /// Nobody takes its replies any more.
+    is_gone: bool,
     /// How often the client was wrong about its password.
     wrong_passwords: u32,
 }
@@ -209,6 +211,7 @@ impl<'a> Connection<'a> {
             work: 0,
             is_backup: false,
             stopping: None,
+            is_gone: false,
             wrong_passwords: 0,
         }
     }
@@ -216,6 +219,8 @@ impl<'a> Connection<'a> {
     /// Frees what a turn has left unused, and reports what the connection still holds and which command it was `sent` last.
     fn settle(&mut self, sent: Option<(&'static str, UnixMillis)>) {
         self.input.shrink();
+        let must_read = self.is_full();
+        self.pipeline.report(must_read);
         self.present.note(self.holding(), sent, self.frontend.live.client_memory());
     }
 

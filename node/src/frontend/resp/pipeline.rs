@@ -11,6 +11,7 @@
 //! Any other command runs by itself. The replies to a pipeline leave together, unless one takes over 5 ms or the client sends
 //! more meanwhile. Those of one batch always wait for each other.
 
+mod admission;
 mod alone;
 mod atomic_batch;
 pub(super) mod budget;
@@ -31,11 +32,12 @@ use super::{
     stats::logging::Waited,
 };
 use crate::{
-    coordinator::CoordinatorError,
+    coordinator::{CoordinatorError, Permit},
     frontend::{Command, Dispatcher, Reply, Waiting, dispatcher::Subject},
     limits,
     metrics::Tally,
 };
+use admission::Admission;
 use atomic_batch::AtomicBatch;
 use budget::{Budget, Share};
 use futures::{
@@ -77,6 +79,7 @@ pub(super) struct Pipeline<'a> {
     /// Bytes of their keys and values that were to be waited for.
     bytes: usize,
     budget: Arc<Budget>,
+    admission: Admission,
 }
 
 /// How the requests of a turn have come.
@@ -95,6 +98,8 @@ pub(super) enum Done {
     Postponed(Box<Plan>),
     /// Several, in order.
     Parts(Vec<Done>),
+    /// The window has room for the next command.
+    Admitted(Permit),
 }
 
 impl<'a> Pipeline<'a> {
@@ -115,6 +120,7 @@ impl<'a> Pipeline<'a> {
             admitted: 0,
             bytes: 0,
             budget: Arc::default(),
+            admission: Admission::new(frontend.dispatcher.as_ref()),
         }
     }
 
@@ -182,6 +188,7 @@ impl<'a> Pipeline<'a> {
             && self.budget.has_room()
             && self.admitted + commands <= limits::RESP_BATCH
             && self.bytes < limits::RESP_REQUEST_BYTES
+            && self.is_allowed(commands)
     }
 
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
@@ -335,6 +342,7 @@ impl<'a> Pipeline<'a> {
                 None => break None,
                 Some(Done::Answer(answer, _share)) => break Some(answer),
                 Some(Done::Postponed(plan)) => self.read_again(*plan),
+                Some(Done::Admitted(permit)) => self.admission.reserved = Some(permit),
                 Some(Done::Parts(parts)) => {
                     parts.into_iter().rev().for_each(|part| self.running.push_front(ready(part).boxed()));
                 }
@@ -348,6 +356,7 @@ impl<'a> Pipeline<'a> {
 
     /// Forgets what was under way.
     fn forget(&mut self) {
+        self.admission.finish(self.admitted);
         self.keys.clear();
         (self.overlap, self.about_all) = (Overlap::NoWrites, false);
         (self.admitted, self.bytes) = (0, 0);
@@ -440,6 +449,7 @@ impl<'a> Pipeline<'a> {
     fn execute(&mut self, dispatcher: &'a Dispatcher, command: Command, terms: Terms) {
         match command {
             Command::Perform(program, None) if !program.keys.is_empty() => {
+                self.admission.atomic += 1;
                 self.atomic_batch.push(program, terms)
             }
             command => {
@@ -521,6 +531,11 @@ impl<'a> Pipeline<'a> {
     pub(super) fn note(&mut self, command: &Command, terms: &Terms) {
         self.bytes += command.payload_bytes();
         self.about_all |= command.key().is_none();
+        self.admission.is_exempt |= match command {
+            Command::Lease(..) => true,
+            Command::Perform(..) => false,
+            _ => self.backend.level(command, &terms.options) == Some(Consistency::EachQuorum),
+        };
         let used = match command.is_read().then(|| self.backend.level(command, &terms.options)) {
             None => Use::Write,
             Some(None | Some(Consistency::One)) => Use::Read,

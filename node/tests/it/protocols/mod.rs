@@ -23,6 +23,7 @@ mod monitoring;
 mod one_server;
 mod open_files;
 mod openapi;
+mod overload;
 mod pubsub;
 mod redirects;
 mod redis_replies;

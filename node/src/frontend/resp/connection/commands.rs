@@ -1,6 +1,6 @@
 //! Decides what runs next: the fast path, a plan, or a command that the connection answers itself.
 
-use super::{Connection, fast_path::FastPath};
+use super::{Connection, fast_path::FastPath, input::Input};
 use crate::{
     frontend::{
         Command,
@@ -23,6 +23,7 @@ use crate::{
 use futures::{FutureExt as _, TryFutureExt as _};
 use shoal_commands::dump::WITH_EXPIRY;
 use shoal_proto::types::{Output, UnixMicros, UnixMillis};
+use tokio::time::Instant;
 
 /// A backup's read counts as so many bytes of a turn, and so does its answer. That keeps each step to some 200 microseconds.
 pub(super) const DUMP_WORK: usize = limits::RESP_TURN_BYTES / 32;
@@ -72,7 +73,7 @@ impl Connection<'_> {
                 break Turn::Rest;
             }
             let (begun, short) = match &mut fast_path {
-                Some(fast_path) if self.waiting.is_none() => {
+                Some(fast_path) if self.waiting.is_none() && !self.is_gone => {
                     self.serve_fast(limits::RESP_BATCH - received, fast_path)
                 }
                 _ => (0, None),
@@ -110,6 +111,7 @@ impl Connection<'_> {
             };
             self.paused = self.is_held(&prepared);
             match prepared {
+                Prepared::Plan(plan) if self.is_needless(&plan) => {}
                 prepared
                     if self.paused
                         || self.order.must_wait(
@@ -151,9 +153,27 @@ impl Connection<'_> {
             meter.end(self.pipeline.len(), self.waiting.is_some());
         }
         self.tell_news();
+        self.work += received * limits::COMMAND_TURN_BYTES;
         self.frontend.counters.commands.add(received as u64);
         self.settle((received > 0).then_some((self.session.command, now)));
         (turn, received)
+    }
+
+    /// Whether `plan` only reads, for nobody.
+    fn is_needless(&self, plan: &Plan) -> bool {
+        self.is_gone
+            && self.session.transaction == Phase::None
+            && plan.commands().iter().all(Command::is_read)
+    }
+
+    /// Lets other tasks run. With nothing under way, it also waits behind the other busy connections.
+    pub(super) async fn give_way(&mut self) {
+        let work = std::mem::take(&mut self.work);
+        // A backup rests between its slices, and would keep its place meanwhile.
+        match self.dispatcher.filter(|_| self.pipeline.is_empty() && !self.is_backup) {
+            Some(dispatcher) => dispatcher.cores().next_turn(work).await,
+            None => tokio::task::yield_now().await,
+        }
     }
 
     /// Whether `plan` may start beside the commands under way.
@@ -253,11 +273,18 @@ impl Connection<'_> {
         self.answer(Prepared::Refused(CommandError::Late));
     }
 
-    /// Runs what was received although nobody takes the answers, as Redis would have. It stops at a blocking command.
+    /// Runs the writes that were received although nobody takes the answers, as Redis would have. It stops at a blocking command, and
+    /// after `request_timeout`: later writes could undo what the client has since written elsewhere.
     pub(super) async fn finish(&mut self) {
         self.stopping.get_or_insert(Ending::Left);
+        self.is_gone = true;
+        let deadline = Instant::now() + self.frontend.live.request_timeout();
         loop {
             self.outbox.clear();
+            if Instant::now() >= deadline {
+                self.input = Input::new();
+                self.waiting.take_if(|_| !matches!(self.session.transaction, Phase::Asking | Phase::Running));
+            }
             if matches!(self.turn().0, Turn::Over | Turn::Rest) || self.session.closing {
                 return;
             }
@@ -267,7 +294,7 @@ impl Connection<'_> {
             } else if self.paused {
                 self.frontend.pause.over().await;
             } else {
-                tokio::task::yield_now().await;
+                self.give_way().await;
             }
         }
     }

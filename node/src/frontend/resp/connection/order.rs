@@ -35,7 +35,8 @@ impl Order {
         pipeline: &mut Pipeline<'a>,
         prepared: &Prepared,
     ) -> bool {
-        self.waits_for_owners(frontend, session, pipeline, prepared)
+        matches!(prepared, Prepared::Plan(plan) if pipeline.queues_for(plan))
+            || self.waits_for_owners(frontend, session, pipeline, prepared)
             || self.waits_for_blocked_clients(frontend, session, pipeline, prepared)
             || self.waits_for_publishers(frontend, session, pipeline, prepared)
     }

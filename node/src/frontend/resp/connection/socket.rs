@@ -21,6 +21,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+/// Requests are read ahead within one part in so many of `client_memory`.
+const READ_AHEAD_PART: usize = 16;
+
 /// The stream of one client, and what decides when it is written to or given up.
 pub(super) struct Socket<S> {
     reader: ReadHalf<S>,
@@ -54,14 +57,14 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
         let (frontend, present, was_backup) = (connection.frontend, connection.present, connection.is_backup);
         let (shutdown, let_go) = (pin!(shutdown), pin!(present.ended()));
         let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
-        let mut prove_by = None;
+        let (mut prove_by, mut has_read_much) = (None, false);
         loop {
             if connection.is_backup != was_backup {
                 return Ok(None);
             }
-            if connection.work >= limits::RESP_TURN_BYTES {
-                connection.work = 0;
-                tokio::task::yield_now().await;
+            let is_busy = std::mem::take(&mut has_read_much) || connection.work >= limits::RESP_TURN_BYTES;
+            if is_busy && !connection.pipeline.has_reserved() {
+                connection.give_way().await;
             }
             let (mut turn, received) = connection.turn();
             if turn == Turn::Rest {
@@ -92,6 +95,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             }
             self.timeout.awaits(awaited);
             let full = connection.is_full();
+            let has_read_enough = !full && connection.has_read_enough();
             let held_until = if connection.may_hold_replies() { self.hold.deadline() } else { None };
             let Connection { session, input, outbox, pipeline, paused, stopping, .. } = &mut *connection;
             let (output, missing) = (&outbox.output, input.parser.missing_bytes(&input.bytes));
@@ -105,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             };
             // What cannot be run yet need not be read as a whole.
             let room = if full { limits::RESP_AHEAD_BYTES.min(room) } else { room };
-            let reading = !stopping && input.bytes.len() < room;
+            let reading = !stopping && !has_read_enough && input.bytes.len() < room;
             let waiting = match awaited {
                 Awaited::Nothing => false,
                 // Who has still to authenticate is told when that took too long.
@@ -131,6 +135,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                     count => {
                         self.timeout.moved(count);
                         self.hold = Hold::after_read(idle && connection.outbox.output.is_empty());
+                        has_read_much = idle && count >= limits::BUSY_READ_BYTES;
                         connection.received(count);
                     }
                 },
@@ -170,11 +175,21 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
 impl Connection<'_> {
     /// Notes that so many bytes were added to the input.
     fn received(&mut self, count: usize) {
+        if self.input.bytes.len() == count && self.pipeline.is_empty() {
+            self.work = self.work.saturating_sub(limits::FREE_TURN_BYTES);
+        }
         self.work += count;
         self.frontend.counters.bytes_read.add(count as u64);
         self.prefetch();
         // News that is older than a request precedes its answer.
         self.tell_news();
+    }
+
+    /// Whether further requests stay in the socket: they could not run yet, and the clients hold much memory already.
+    fn has_read_enough(&self) -> bool {
+        self.waiting.is_some()
+            && !self.input.bytes.is_empty()
+            && self.frontend.clients.exceed(self.frontend.live.client_memory() / READ_AHEAD_PART)
     }
 
     /// What the client has to do next.

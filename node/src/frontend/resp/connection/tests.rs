@@ -1,5 +1,6 @@
 //! Whole connections over real nodes. Keys that begin with `far` lie on paused peers.
 
+mod admission;
 mod ahead;
 mod auth;
 mod backup;

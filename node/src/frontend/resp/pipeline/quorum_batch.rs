@@ -266,6 +266,7 @@ impl<'a> Pipeline<'a> {
         let number = batch.commands.len();
         let was_open = batch.requests.waits_for(number);
         if was_open {
+            self.admission.is_exempt |= batch.requests.level(number) == Consistency::EachQuorum;
             let used = match batch.requests.level(number) {
                 _ if batch.requests.is_stored(number) => Use::Stored,
                 _ if batch.requests.kind(number).operation() != Operation::Get => Use::Write,

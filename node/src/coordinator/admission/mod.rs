@@ -1,0 +1,200 @@
+//! Lets each core start only as many requests as other nodes can answer in time.
+//!
+//! A pipeline gets an [allowance](Permit::allowance) from its core's `window`, and leaves its further commands unread. Single
+//! requests start at once unless the window is full. Then they queue, and their timeouts have not begun.
+//!
+//! It cannot deadlock. Only frontends ask for admission, so no node waits for the window of another. What waits for a client, such as a
+//! blocking pop, a lease or an unread reply, holds no permit. Everything else ends by its timeout. A wait for another region
+//! holds none either: it is long without any load.
+
+mod window;
+
+use crate::{limits, metrics::Metrics, runtime_config::RuntimeConfig};
+use parking_lot::{Mutex, MutexGuard};
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    mem,
+    sync::Arc,
+    task::{Poll, Waker},
+    time::Duration,
+};
+use thread_local::ThreadLocal;
+use tokio::time::Instant;
+use window::Window;
+
+/// Admitted work should take one part in so many of `request_timeout`: well less than a leader gets before the next one is asked.
+const TARGET_PART: u32 = 20;
+/// So many bytes weigh as much as a plain read or write.
+const WEIGHT_BYTES: usize = 2 * 1024;
+
+/// The weight of so many plain reads or writes that carry these `bytes`. A few large values alone fill no window.
+#[inline]
+pub(crate) fn weight(commands: usize, bytes: usize) -> usize {
+    (bytes / WEIGHT_BYTES).clamp(commands, commands * limits::INITIAL_WINDOW / 8)
+}
+
+/// The windows of all cores.
+pub(crate) struct Admission {
+    each: ThreadLocal<Arc<CoreWindow>>,
+    cores: usize,
+    live: Arc<RuntimeConfig>,
+    metrics: Arc<Metrics>,
+}
+
+struct CoreWindow {
+    state: Mutex<State>,
+    created: Instant,
+    live: Arc<RuntimeConfig>,
+    metrics: Arc<Metrics>,
+}
+
+struct State {
+    window: Window,
+    /// The weights that wait, by their tickets. Connections and their streams bound it.
+    queue: BTreeMap<u64, (usize, Waker)>,
+    last_ticket: u64,
+}
+
+/// A share of one core's window, until it is dropped.
+pub(crate) struct Permit {
+    core: Arc<CoreWindow>,
+    weight: usize,
+    /// When its work began.
+    since: Instant,
+    /// While this is in the queue, the weight does not count yet.
+    ticket: Option<u64>,
+}
+
+impl Admission {
+    pub(super) fn new(cores: usize, live: Arc<RuntimeConfig>, metrics: Arc<Metrics>) -> Self {
+        Self { each: ThreadLocal::new(), cores, live, metrics }
+    }
+
+    /// An empty share of this core's window.
+    pub(crate) fn permit(&self) -> Permit {
+        let core = self.each.get_or(|| {
+            let state = State { window: Window::new(self.cores), queue: BTreeMap::new(), last_ticket: 0 };
+            let (live, metrics) = (self.live.clone(), self.metrics.clone());
+            Arc::new(CoreWindow { state: Mutex::new(state), created: Instant::now(), live, metrics })
+        });
+        Permit { core: core.clone(), weight: 0, since: core.created, ticket: None }
+    }
+}
+
+impl CoreWindow {
+    fn target(&self) -> Duration {
+        self.live.request_timeout() / TARGET_PART
+    }
+
+    /// The state as of `now`.
+    fn aged(&self, now: Instant) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        state.window.age(now - self.created, self.target());
+        state
+    }
+}
+
+impl State {
+    /// Follows all that makes room, so the queue is empty unless the window is full.
+    fn admit_queued(&mut self) {
+        while !self.window.is_full()
+            && let Some((_, (weight, waker))) = self.queue.pop_first()
+        {
+            self.window.under_way += weight;
+            waker.wake();
+        }
+    }
+}
+
+impl Permit {
+    /// How much its pipeline may have under way.
+    pub(crate) fn allowance(&self) -> usize {
+        self.core.aged(Instant::now()).window.allowance(self.weight)
+    }
+
+    /// Whether a request has to [queue](Self::queue).
+    pub(crate) fn is_window_full(&self) -> bool {
+        self.core.state.lock().window.is_full()
+    }
+
+    /// Waits for another share of the same window, behind those that have asked before.
+    pub(crate) fn queue(&self, weight: usize) -> impl Future<Output = Self> + Send + use<> {
+        let mut state = self.core.state.lock();
+        state.last_ticket += 1;
+        let ticket = state.last_ticket;
+        state.queue.insert(ticket, (weight, Waker::noop().clone()));
+        state.admit_queued();
+        let mut permit = Self { core: self.core.clone(), weight, since: self.since, ticket: Some(ticket) };
+        async move {
+            let admitted = poll_fn(|context| match permit.core.state.lock().queue.get_mut(&ticket) {
+                Some((_, waker)) => {
+                    waker.clone_from(context.waker());
+                    Poll::Pending
+                }
+                None => Poll::Ready(()),
+            });
+            admitted.await;
+            permit.since = Instant::now();
+            permit
+        }
+    }
+
+    /// Counts so much as under way from now on.
+    #[inline]
+    pub(crate) fn hold(&mut self, weight: usize) {
+        if weight != self.weight {
+            if self.weight == 0 {
+                self.since = Instant::now();
+            }
+            let mut state = self.core.state.lock();
+            state.window.under_way = state.window.under_way + weight - mem::replace(&mut self.weight, weight);
+            state.admit_queued();
+        }
+    }
+
+    /// Gives its share back, because so many `requests` have ended.
+    #[inline]
+    pub(crate) fn finish(&mut self, requests: usize) {
+        if self.weight > 0 {
+            let now = Instant::now();
+            let mut state = self.core.aged(now);
+            state.window.finish(mem::take(&mut self.weight), now - self.since, self.core.target());
+            state.admit_queued();
+            if state.window.is_crowded() {
+                self.core.metrics.throttled_requests.inc_by(requests as u64);
+            }
+        }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        if self.ticket.is_none_or(|ticket| self.core.state.lock().queue.remove(&ticket).is_none()) {
+            self.hold(0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    #[tokio::test]
+    async fn requests_leave_the_queue_in_order_and_those_that_give_up_keep_no_room() {
+        let admission = Admission::new(1, crate::test_support::live().into(), Arc::default());
+        let (mut running, all) = (admission.permit(), 2 * limits::NODE_WINDOW);
+        running.hold(all);
+        let [impatient, unpolled, mut third, mut fourth] = [(); 4].map(|()| running.queue(all).boxed());
+        drop(impatient);
+        running.finish(1);
+        assert!((&mut third).now_or_never().is_none());
+        drop(unpolled);
+        assert!((&mut fourth).now_or_never().is_none());
+        drop(third.await);
+        drop(fourth.await);
+        assert_eq!(running.core.state.lock().window.under_way, 0);
+        assert_eq!(admission.metrics.throttled_requests.get(), 1);
+    }
+}

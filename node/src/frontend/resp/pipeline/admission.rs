@@ -1,0 +1,83 @@
+//! A pipeline's share of the work that its core may have under way.
+
+use super::{Done, Pipeline};
+use crate::{
+    coordinator::{Permit, weight},
+    frontend::{Command, Dispatcher, resp::plan::Plan},
+    limits,
+};
+use futures::FutureExt as _;
+use std::cell::OnceCell;
+
+#[derive(Default)]
+pub(super) struct Admission {
+    /// A foreign backend has no window.
+    permit: Option<Permit>,
+    /// The room for which the next command has queued.
+    pub(super) reserved: Option<Permit>,
+    /// It is looked up once in a turn, and only if commands overlap.
+    allowance: OnceCell<usize>,
+    /// The commands under way that are atomic operations of their own.
+    pub(super) atomic: usize,
+    /// One of the commands may wait for another client or another region.
+    pub(super) is_exempt: bool,
+}
+
+impl Admission {
+    pub(super) fn new(dispatcher: Option<&Dispatcher>) -> Self {
+        Self { permit: dispatcher.map(|it| it.coordinator.admission.permit()), ..Self::default() }
+    }
+
+    /// All `commands` that were under way have ended.
+    #[inline]
+    pub(super) fn finish(&mut self, commands: usize) {
+        self.permit.iter_mut().for_each(|permit| permit.finish(commands));
+        (self.atomic, self.is_exempt) = (0, false);
+    }
+}
+
+impl Pipeline<'_> {
+    /// Whether the window has room for so many more commands.
+    #[inline]
+    pub(super) fn is_allowed(&self, commands: usize) -> bool {
+        let Admission { permit, allowance, .. } = &self.admission;
+        let look_up = || permit.as_ref().map_or(usize::MAX, Permit::allowance);
+        self.admitted == 0 || self.weight() + commands <= *allowance.get_or_init(look_up)
+    }
+
+    /// Queues for room if the window is full, and says whether it does. Reads pass, because this node's copy may answer them.
+    #[inline]
+    pub(in crate::frontend::resp) fn queues_for(&mut self, plan: &Plan) -> bool {
+        let Admission { permit: Some(permit), reserved: None, .. } = &self.admission else { return false };
+        if !self.is_empty() || plan.commands().iter().all(Command::is_read) || !permit.is_window_full() {
+            return false;
+        }
+        let weight: usize = plan.commands().iter().map(Command::weight).sum();
+        if weight > 0 {
+            self.about_all = true;
+            self.running.push_back(permit.queue(weight.min(limits::RESP_BATCH)).map(Done::Admitted).boxed());
+        }
+        weight > 0
+    }
+
+    /// Whether the window keeps room for its next command.
+    pub(in crate::frontend::resp) fn has_reserved(&self) -> bool {
+        self.admission.reserved.is_some()
+    }
+
+    /// Tells the window what a turn has left under way. Nothing counts that waits for a client, such as one that `must_read` first.
+    #[inline]
+    pub(in crate::frontend::resp) fn report(&mut self, must_read: bool) {
+        let is_idle = must_read || self.about_all || self.admission.is_exempt || self.is_empty();
+        let weight = if is_idle { 0 } else { self.weight() };
+        self.admission.permit.iter_mut().for_each(|permit| permit.hold(weight));
+        (self.admission.reserved, self.admission.allowance) = (None, OnceCell::new());
+    }
+
+    #[inline]
+    fn weight(&self) -> usize {
+        // A command of more keys runs them one batch after the other.
+        weight(self.admitted.min(limits::RESP_BATCH), self.bytes)
+            + self.admission.atomic * (limits::ATOMIC_WEIGHT - 1)
+    }
+}
