@@ -10,8 +10,8 @@
 //! - up to a tenth of `max_memory` for hints
 //! - under `noeviction` and `volatile-*`, up to a quarter of `max_memory` and 24 bytes per key while a full node drains
 //! - with atomic operations, 25 MiB for their receipts, and up to 64 MiB for large answers such as popped elements
-//! - up to `client_memory` (256 MiB) for RESP requests and replies
-//! - up to 256 MiB each for HTTP bodies and for large memcached requests
+//! - up to `client_memory` (256 MiB) for the requests and replies of all protocols, and a quarter more while RESP competes with
+//!   the others
 //!
 //! An overloaded node:
 //!
@@ -174,6 +174,9 @@ pub(crate) const LIBRARY_BYTES: usize = 4 * 1024 * 1024;
 pub const GRPC_CLIENTS: usize = 4_096;
 /// Calls of one gRPC connection that run at the same time.
 pub const GRPC_STREAMS: u32 = 1_024;
+/// Bytes of unsent replies at which the further calls of a gRPC connection wait.
+#[cfg(not(madsim))]
+pub(crate) const GRPC_UNSENT_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of answers below which a gRPC connection waits for those that are nearly ready before it writes.
 pub const GRPC_SMALL_WRITE: usize = 4 * 1024;
 /// How long a gRPC connection is silent before its client is asked whether it is still there.
@@ -205,8 +208,12 @@ pub const RESP_CLIENTS: usize = 10_000;
 pub const MAX_CLIENTS: u64 = 1_000_000;
 /// Bytes of replies a RESP client may leave unread unless set otherwise: room for the largest answer.
 pub const RESP_UNREAD_BYTES: usize = 128 * 1024 * 1024;
-/// Bytes of requests and replies held for all RESP clients together unless set otherwise.
+/// Bytes of requests and replies held for all clients together unless set otherwise.
 pub const RESP_CLIENT_BYTES: usize = 256 * 1024 * 1024;
+/// A lower setting does not hold for the other protocols, so that their largest request and answer fit.
+pub(crate) const LEAST_BUFFER_BYTES: usize = 64 * 1024 * 1024;
+/// A request or reply of up to so many bytes is never refused for lack of them.
+pub(crate) const SMALL_BODY_BYTES: usize = 16 * 1024;
 /// How long a connection is silent before the operating system asks whether its client is still there, unless set
 /// otherwise, in seconds.
 pub const TCP_KEEPALIVE: u64 = 300;
@@ -389,7 +396,7 @@ pub const QUOTA_REPORT_LIFE: Duration = Duration::from_secs(5);
 
 /// Longest line of a memcached client. A `get` of more keys is taken in parts that are no longer.
 pub const MEMCACHED_LINE_BYTES: usize = 64 * 1024;
-/// Bytes of large requests and answers held for all memcached connections together.
+/// Unused: memcached connections count in `client_memory`.
 pub const MEMCACHED_BUFFER_BYTES: usize = 256 * 1024 * 1024;
 
 /// HTTP connections served at once. One more replaces the oldest that has sent no request, or else is told so and closed.
@@ -420,7 +427,7 @@ pub const HTTP_JSON_BYTES: usize = 6 * shoal_proto::types::MAX_VALUE_BYTES + 102
 pub const HTTP_KEYS_JSON_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of a JSON body that has neither keys nor values.
 pub const HTTP_SMALL_JSON_BYTES: usize = 1024;
-/// Bytes of bodies, of requests and of answers in JSON, held for all HTTP connections together.
+/// Bytes of requests and answers held for all HTTP, gRPC and memcached clients together, if `client_memory` sets no limit.
 pub const HTTP_BUFFER_BYTES: usize = 256 * 1024 * 1024;
 /// Bytes of a hot key that the answer about the whole cluster shows.
 pub const HOT_KEY_SHOWN_BYTES: usize = 256;
@@ -692,8 +699,7 @@ const _: () = assert!(UNPROVEN_ARGUMENTS * (UNPROVEN_ARGUMENT_BYTES + 32) < UNPR
 const _: () = assert!(RESP_INLINE_BYTES < UNPROVEN_INPUT_BYTES);
 const _: () =
     assert!(HOT_KEYS_REPORTED <= HOT_KEYS && HOT_KEYS_REPORTED * (HOT_KEY_BYTES + 32) < PEER_BATCH_BYTES);
-const _: () = assert!(HTTP_JSON_BYTES < HTTP_BUFFER_BYTES && 6 * BATCH_VALUE_BYTES < HTTP_BUFFER_BYTES);
-const _: () = assert!(HTTP_BUFFER_BYTES <= u32::MAX as usize, "taken in permits, many at once");
+const _: () = assert!(HTTP_JSON_BYTES < LEAST_BUFFER_BYTES && 6 * BATCH_VALUE_BYTES < LEAST_BUFFER_BYTES);
 const _: () = assert!(KEY_AND_VALUE < STORE_SHARD_BYTES_MIN as usize);
 
 /// The first name of [`TOMBSTONE_LIFE`].

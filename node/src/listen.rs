@@ -15,7 +15,7 @@ mod unproven;
 
 #[cfg(not(madsim))]
 use crate::frontend::{
-    grpc::interceptor,
+    grpc::{budgeted::Budgeted, interceptor},
     http,
     memcached::{self, MemcachedFrontend},
     standard,
@@ -317,13 +317,13 @@ impl Sockets {
         let region = RegionServer::new(region).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
         #[cfg(not(madsim))]
         {
-            let known = interceptor(gate);
+            let (known, budget) = (interceptor(gate), grpc.budget());
             let router = server
-                .add_service(InterceptedService::new(kv, known.clone()))
-                .add_service(InterceptedService::new(atomic, known.clone()))
-                .add_service(InterceptedService::new(leases, known.clone()))
-                .add_service(InterceptedService::new(collections, known.clone()))
-                .add_service(InterceptedService::new(commands, known.clone()))
+                .add_service(InterceptedService::new(Budgeted(kv, budget.clone()), known.clone()))
+                .add_service(InterceptedService::new(Budgeted(atomic, budget.clone()), known.clone()))
+                .add_service(InterceptedService::new(Budgeted(leases, budget.clone()), known.clone()))
+                .add_service(InterceptedService::new(Budgeted(collections, budget.clone()), known.clone()))
+                .add_service(InterceptedService::new(Budgeted(commands, budget.clone()), known.clone()))
                 .add_service(InterceptedService::new(admin, known.clone()))
                 .add_service(InterceptedService::new(config, known.clone()))
                 .add_service(InterceptedService::new(databases, known.clone()))

@@ -23,7 +23,9 @@ const HEAD_BYTES: usize = 4;
 /// The least room for a read.
 const READ_BYTES: usize = 4 * 1024;
 /// A larger frame does not leave its memory to the connection.
-const KEPT_BYTES: usize = 1024 * 1024;
+const KEPT_BYTES: usize = 32 * 1024;
+/// How much a buffer grows at once, so that a large frame is hardly copied.
+const GROWTH: usize = 16;
 
 /// Reads frames that hold an `M`.
 #[derive(Debug)]
@@ -55,7 +57,10 @@ impl<M: Message + Default> Decoder for FrameDecoder<M> {
         }
         if buffer.len() < HEAD_BYTES + len {
             // A length alone allocates nothing: the other side has to send the bytes.
-            buffer.reserve(READ_BYTES);
+            let missing = HEAD_BYTES + len - buffer.len();
+            if buffer.capacity() - buffer.len() < READ_BYTES {
+                buffer.reserve(missing.min(GROWTH * buffer.len()) + READ_BYTES);
+            }
             return Ok(None);
         }
         buffer.advance(HEAD_BYTES);
@@ -106,6 +111,14 @@ mod tests {
             decoded.extend(decode(&mut buffer).unwrap());
         }
         assert_eq!(decoded, [3, 0, 200]);
+    }
+
+    #[test]
+    fn a_large_frame_does_not_leave_its_memory_to_the_connection() {
+        let mut buffer = BytesMut::new();
+        FrameEncoder.encode(vec![0_u8; 100_000], &mut buffer).unwrap();
+        FrameDecoder::<Vec<u8>>::new(1 << 20).decode(&mut buffer).unwrap().unwrap();
+        assert!(!buffer.try_reclaim(KEPT_BYTES));
     }
 
     #[test]

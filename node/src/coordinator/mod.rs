@@ -8,7 +8,7 @@
 //! - `lease` lets one caller load a missing value.
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
-//! - `admission` tells frontends how many requests they may start.
+//! - `admission` tells frontends how many requests they may start, and how much memory they may hold.
 //! - `late_owners` tells reads and rounds which owners to pass over.
 //! - `suspects` names the owners behind an error or a delay.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
@@ -50,7 +50,11 @@ pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
 pub(crate) use activity::Activity;
-pub(crate) use admission::{Permit, weight};
+pub(crate) use admission::{
+    Permit,
+    buffers::{Account, Buffers, Room},
+    weight,
+};
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use atomic::AtomicRequest;
 pub(crate) use confirm::Confirmation;
@@ -116,6 +120,7 @@ pub struct Coordinator {
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
     pub(crate) admission: admission::Admission,
+    pub(crate) buffers: Buffers,
     samples: Samples,
     edited: EditedSlots,
     stopping_leader: quorum::StoppingLeader,
@@ -168,6 +173,7 @@ impl Coordinator {
         ));
         leader.replication.connect(deliveries.clone(), config.live.clone());
         Self {
+            buffers: Buffers::new(config.live.clone()),
             admission: admission::Admission::new(
                 replicas.peers.cores.count(),
                 config.live.clone(),

@@ -1,9 +1,9 @@
-//! The memory limit of the process's control group, and the `max_memory` that fits it.
+//! The memory limit of the process's control group, and the `max_memory` and `client_memory` that fit it.
 //!
 //! The lowest `memory.max` or `memory.high` of the cgroup and its parents counts. The default of `max_memory` is at least a
 //! quarter of it.
 
-use shoal_node::limits::MIN_MEMORY_BYTES;
+use shoal_node::limits::{MIN_MEMORY_BYTES, RESP_CLIENT_BYTES};
 use std::{fs, path::Path};
 
 /// Memory for the program and its clients' buffers.
@@ -22,6 +22,11 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
 /// The inverse of "limit the process to 1.5 × `max_memory` + 512 MiB", or a quarter of a small limit.
 pub(super) fn max_memory(limit: u64) -> u64 {
     (limit.saturating_sub(RESERVE) / 3 * 2).max(limit / 4).max(MIN_MEMORY_BYTES)
+}
+
+/// The usual default, or a quarter of a small limit. The largest value still fits.
+pub(super) fn client_memory(limit: u64) -> u64 {
+    (limit / 4).clamp(MIN_MEMORY_BYTES, RESP_CLIENT_BYTES as u64)
 }
 
 /// The limit in one hierarchy, from a line `id:controllers:path`.
@@ -129,6 +134,7 @@ mod tests {
         let fitted = |values| {
             let layers = Layers::read(&Flags { config: None, values }, &BTreeMap::new()).unwrap();
             let layers = layers.within_cgroup_below(root.path());
+            assert_eq!(layers.value("client_memory"), "128MiB");
             [layers.value("max_memory"), layers.origin("max_memory")]
         };
         assert_eq!(fitted(BTreeMap::new()), ["128MiB", "cgroup limit of 512MiB"]);

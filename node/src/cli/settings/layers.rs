@@ -50,16 +50,20 @@ impl Layers {
         Ok(layers)
     }
 
-    /// Fits the default of `max_memory` to the memory limit of this process, if it has one.
+    /// Fits the defaults of `max_memory` and `client_memory` to the memory limit of this process, if it has one.
     pub(crate) fn within_cgroup(self) -> Self {
         self.within_cgroup_below(Path::new("/"))
     }
 
     pub(super) fn within_cgroup_below(mut self, root: &Path) -> Self {
-        let default = self.values.get_mut("max_memory").filter(|value| value.origin == DEFAULTS);
-        if let (Some(value), Some(limit)) = (default, cgroup::memory_limit(root)) {
-            value.text = Some(format!("{}MiB", cgroup::max_memory(limit) >> 20));
-            value.origin = format!("cgroup limit of {}MiB", limit >> 20);
+        let Some(limit) = cgroup::memory_limit(root) else { return self };
+        for (name, bytes) in
+            [("max_memory", cgroup::max_memory(limit)), ("client_memory", cgroup::client_memory(limit))]
+        {
+            if let Some(value) = self.values.get_mut(name).filter(|value| value.origin == DEFAULTS) {
+                value.text = Some(format!("{}MiB", bytes >> 20));
+                value.origin = format!("cgroup limit of {}MiB", limit >> 20);
+            }
         }
         self
     }

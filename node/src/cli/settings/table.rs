@@ -150,7 +150,7 @@ settings! {
     tcp_keepalive: Duration = "5m", "TIME" => clients.tcp_keepalive;
     /// Close a RESP connection whose client leaves more of its replies unread; 0 is no limit
     output_limit: ByteSize = "128MiB", "SIZE" => clients.output_limit;
-    /// Requests and replies held for all RESP clients; beyond it the largest clients are closed; 0 is no limit
+    /// Requests and replies held for all clients; beyond it the largest RESP clients are closed; 0 is no limit
     client_memory: ByteSize = "256MiB", "SIZE" => clients.client_memory;
     /// Keyspace events that the whole cluster publishes, in Redis's letters, such as Egx [default: none]
     notify_keyspace_events: EventClasses = "", "LETTERS";

@@ -7,6 +7,7 @@
 //! blocking pop, a lease or an unread reply, holds no permit. Everything else ends by its timeout. A wait for another region
 //! holds none either: it is long without any load.
 
+pub(super) mod buffers;
 mod window;
 
 use crate::{limits, metrics::Metrics, runtime_config::RuntimeConfig};

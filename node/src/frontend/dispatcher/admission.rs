@@ -2,11 +2,11 @@
 
 use super::Dispatcher;
 use crate::{
-    coordinator::{CoordinatorError, Permit, RequestOptions, weight},
+    coordinator::{Buffers, CoordinatorError, Permit, RequestOptions, weight},
     frontend::{Backend as _, Command, Reply, dispatcher::Subject},
     limits,
 };
-use shoal_proto::types::Consistency;
+use shoal_proto::types::{Consistency, Value};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -43,6 +43,22 @@ impl Dispatcher {
         let permit = Box::pin(timeout(limit, permit.queue(weight))).await.ok()?;
         // After a pause of the process, both the room and the limit may have come.
         Some((permit, began.elapsed())).filter(|(_, waited)| *waited <= limit)
+    }
+
+    pub(in crate::frontend) fn buffers(&self) -> &Buffers {
+        &self.coordinator.buffers
+    }
+
+    /// Refuses a read whose large result finds no room in the buffers.
+    pub(in crate::frontend) fn fit(&self, reply: Reply) -> Result<Reply, CoordinatorError> {
+        let bytes = match &reply {
+            Reply::Value(read) => {
+                read.value.as_ref().filter(|it| it.collection().is_none()).map_or(0, Value::size)
+            }
+            Reply::Queried(read) => read.output.bytes(),
+            _ => 0,
+        };
+        self.buffers().check(bytes).map(|()| reply)
     }
 
     /// Counts and logs a command that was not admitted.

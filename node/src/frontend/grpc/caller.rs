@@ -8,8 +8,9 @@ use super::{
 };
 use crate::{
     auth::Identity,
-    coordinator::RequestOptions,
+    coordinator::{RequestOptions, Room},
     frontend::{Authorizer, Backend as _, Command, Dispatcher, error_map},
+    limits,
     metrics::Tally,
 };
 use futures::{StreamExt, stream::BoxStream};
@@ -26,6 +27,7 @@ pub(super) struct Caller {
     /// What was answered since the last rest, and the time that it was all answered at.
     tally: Tally,
     now: Option<UnixMillis>,
+    unsent: Room,
 }
 
 /// An operation that others have to be asked for.
@@ -38,7 +40,8 @@ pub(super) struct Waiting {
 
 impl Caller {
     pub(super) fn new(dispatcher: Dispatcher, gate: Authorizer, identity: Identity) -> Self {
-        Self { tally: dispatcher.tally(), dispatcher, gate, identity, now: None }
+        let unsent = dispatcher.buffers().others().room(0);
+        Self { unsent, tally: dispatcher.tally(), dispatcher, gate, identity, now: None }
     }
 
     /// The level of a read of `key` that names none.
@@ -99,6 +102,12 @@ impl Worker for Caller {
         self.now = None;
     }
 
+    fn hold(&mut self, bytes: usize) -> bool {
+        self.unsent.resize(if bytes > limits::SMALL_BODY_BYTES { bytes } else { 0 });
+        // It stops at half of the free room, and leaves the rest to others.
+        self.dispatcher.buffers().check(bytes).is_ok()
+    }
+
     fn ask(&self, operations: Vec<Waiting>) -> Self::Results {
         let (mut asked, mut commands) =
             (Vec::with_capacity(operations.len()), Vec::with_capacity(operations.len()));
@@ -109,6 +118,7 @@ impl Worker for Caller {
         let dispatcher = self.dispatcher.clone();
         let told = self.dispatcher.execute_each(commands).map(move |(place, answer)| {
             let (id, visit, key) = &mut asked[place];
+            let answer = answer.and_then(|it| dispatcher.fit(it));
             session::tell(visit.take(), batch::result(&dispatcher, *id, answer, key.as_ref()))
         });
         told.boxed()

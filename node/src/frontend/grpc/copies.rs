@@ -135,6 +135,10 @@ impl Worker for Granting {
         self.caller.ask(operations)
     }
 
+    fn hold(&mut self, bytes: usize) -> bool {
+        self.caller.hold(bytes)
+    }
+
     fn take_notices(&mut self) -> Option<kv::CopyNotices> {
         let mut notices = kv::CopyNotices { grants: std::mem::take(&mut self.grants), ..Default::default() };
         if let Some(Tracked { invalidations, epoch, reads }) = &self.tracked {

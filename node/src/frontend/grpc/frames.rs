@@ -4,9 +4,10 @@ use super::{
     GrpcFrontend,
     pipeline::{self, Outlet},
 };
-use crate::{auth::Scope, limits};
-use bytes::Bytes;
+use crate::{auth::Scope, coordinator::Room, limits};
+use bytes::{Bytes, BytesMut};
 use futures::{SinkExt as _, TryStreamExt as _};
+use prost::Message as _;
 use shoal_proto::{
     frames::{FrameDecoder, FrameEncoder, PREFACE},
     wire::kv::v1::PipelineResponse,
@@ -52,6 +53,7 @@ impl GrpcFrontend {
         let mut reader = reader.map_decoder(|_| FrameDecoder::new(limits::MAX_MESSAGE_BYTES));
         let replies = Replies {
             writer: FramedWrite::new(&mut writer, FrameEncoder),
+            large: self.dispatcher.buffers().others().room(0),
             is_sending: false,
             stalled_at: None,
         };
@@ -80,6 +82,8 @@ async fn authorization(
 
 struct Replies<W> {
     writer: FramedWrite<W, FrameEncoder>,
+    /// The message on its way, if it is so large that the connection does not keep its memory.
+    large: Room,
     is_sending: bool,
     /// Since when the socket has had no room for the message.
     stalled_at: Option<Instant>,
@@ -97,12 +101,23 @@ impl<W: AsyncWrite + Send + Unpin> Outlet for Replies<W> {
             () = async { tokio::time::sleep_until(*self.stalled_at.get_or_insert_with(Instant::now) + STALL).await } => false,
         };
         (self.is_sending, self.stalled_at) = (false, None);
+        if self.large.bytes() > 0 {
+            *self.writer.write_buffer_mut() = BytesMut::new();
+            self.large.resize(0);
+        }
         is_sent
     }
 
     fn put(&mut self, message: Result<PipelineResponse, Status>) {
         match message {
-            Ok(message) => self.is_sending = self.writer.start_send_unpin(message).is_ok(),
+            Ok(message) => {
+                let bytes = size_of::<u32>() + message.encoded_len();
+                if bytes > limits::SMALL_BODY_BYTES {
+                    self.writer.write_buffer_mut().reserve(bytes);
+                    self.large.resize(bytes);
+                }
+                self.is_sending = self.writer.start_send_unpin(message).is_ok();
+            }
             Err(status) => tracing::debug!(%status, "a pipeline in frames broke"),
         }
     }

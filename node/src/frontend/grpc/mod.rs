@@ -5,6 +5,8 @@
 mod access;
 mod atomic;
 mod batch;
+#[cfg(not(madsim))]
+pub(crate) mod budgeted;
 mod caller;
 mod collections;
 mod commands;
@@ -143,7 +145,7 @@ impl GrpcFrontend {
         self.admit([&command])?;
         let options = self.dispatcher.options_of(self.checked.as_ref(), [&command], options);
         match self.dispatcher.try_execute_one(command, &options) {
-            Ok(answer) => Ok(answer),
+            Ok(answer) => Ok(answer.and_then(|it| self.dispatcher.fit(it))),
             Err(command) => {
                 let key = command.key().cloned();
                 let running =
@@ -153,7 +155,7 @@ impl GrpcFrontend {
                         &error,
                         &self.dispatcher.missing(&error, key.as_ref()),
                     )),
-                    answer => Ok(answer),
+                    answer => Ok(answer.and_then(|it| self.dispatcher.fit(it))),
                 }
             }
         }
@@ -174,7 +176,8 @@ impl GrpcFrontend {
         let running = self.dispatcher.spawn("grpc", async move |dispatcher| {
             execute_all(&dispatcher, operations, limits::BATCH_VALUE_BYTES, &mut dispatcher.tally()).await
         });
-        running.await.map_err(|_| Status::internal("the request was aborted"))
+        let answers = running.await.map_err(|_| Status::internal("the request was aborted"))?;
+        Ok(answers.into_iter().map(|answer| self.dispatcher.fit(answer?)).collect())
     }
 }
 

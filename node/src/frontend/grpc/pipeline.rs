@@ -54,6 +54,11 @@ pub(super) trait Worker {
     /// Does what others have to be asked for, as much of it together as can be.
     fn ask(&self, operations: Vec<Self::Waiting>) -> Self::Results;
 
+    /// Counts so many bytes of unsent values. Returns whether there is room for more.
+    fn hold(&mut self, _bytes: usize) -> bool {
+        true
+    }
+
     /// What the next message tells the client about its copies.
     fn take_notices(&mut self) -> Option<CopyNotices> {
         None
@@ -112,6 +117,7 @@ pub(super) async fn run<W: Worker>(
             let mut begun = Vec::new();
             while running.count + begun.len() + unsent.len() < PIPELINE_IN_FLIGHT
                 && unsent.bytes < PIPELINE_UNSENT_BYTES
+                && (unsent.bytes < PIPELINE_BATCH_BYTES || worker.hold(unsent.bytes))
                 && let Some(mut operation) = waiting.next()
             {
                 if !is_in_time(&mut operation, waited_ms) {
@@ -136,6 +142,7 @@ pub(super) async fn run<W: Worker>(
         {
             unsent.push(result);
         }
+        worker.hold(unsent.bytes);
         let has_room = waiting.len() == 0 && running.count + unsent.len() < PIPELINE_IN_FLIGHT;
         let has_message = unsent.len() > 0 || notices_due;
         tokio::select! {

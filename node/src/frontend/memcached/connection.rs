@@ -11,10 +11,8 @@ use super::{
 };
 use crate::{
     auth::{Identity, Scope},
-    coordinator::{CoordinatorError, Expiry, RequestOptions},
-    frontend::{
-        Backend as _, Command, Dispatcher, buffers::Room, order::Written, rare::rare, receive::receive,
-    },
+    coordinator::{CoordinatorError, Expiry, RequestOptions, Room},
+    frontend::{Backend as _, Command, Dispatcher, order::Written, rare::rare, receive::receive},
     limits,
     metrics::{Ending, Refused, Tally},
 };
@@ -90,7 +88,7 @@ pub(super) struct Connection<'a> {
     /// When it must have said so.
     prove_by: Option<Instant>,
     /// Its share of what large requests and answers may take.
-    room: Option<Room>,
+    room: Room,
     /// What was answered at once since that was last counted.
     pub(super) tally: Tally,
     written: Written,
@@ -116,7 +114,7 @@ impl<'a> Connection<'a> {
             is_given_up: false,
             identity,
             prove_by: None,
-            room: None,
+            room: dispatcher.buffers().others().room(0),
             tally: dispatcher.tally(),
             dispatcher,
             address,
@@ -133,6 +131,9 @@ impl<'a> Connection<'a> {
         loop {
             let ending = self.answer_all().await;
             if !self.output.is_empty() {
+                if self.output.len() > limits::SMALL_BODY_BYTES {
+                    self.room.resize(self.input.len() + self.output.len());
+                }
                 let Ok(written) = timeout(limits::RESP_STALL, write(stream, &self.output)).await else {
                     return Ok(Ending::SlowReader);
                 };
@@ -141,7 +142,10 @@ impl<'a> Connection<'a> {
             }
             match ending {
                 // Idle connections hold no room for requests.
-                Next::Read if self.input.is_empty() => self.input = BytesMut::new(),
+                Next::Read if self.input.is_empty() => {
+                    self.input = BytesMut::new();
+                    self.room.resize(0);
+                }
                 Next::Read => {}
                 Next::Go => {
                     self.dispatcher.cores().next_turn(limits::RESP_TURN_BYTES).await;
@@ -309,15 +313,10 @@ impl<'a> Connection<'a> {
     /// Counts what it holds among what all clients may, once that is more than a little.
     fn keep_count(&mut self) -> Result<(), CoordinatorError> {
         let held = self.input.len() + self.output.len();
-        if held <= limits::RESP_READ_BYTES {
-            self.room = None;
-        } else if self.room.as_ref().is_none_or(|room| room.num_permits() < held) {
-            let more = held - self.room.as_ref().map_or(0, Room::num_permits);
-            let more = self.frontend.buffers.room(more)?;
-            match &mut self.room {
-                Some(room) => room.merge(more),
-                None => self.room = Some(more),
-            }
+        match held {
+            ..=limits::SMALL_BODY_BYTES => self.room.resize(0),
+            _ if held > self.room.bytes() => self.dispatcher.buffers().resize(&mut self.room, held)?,
+            _ => {}
         }
         Ok(())
     }

@@ -25,8 +25,8 @@ mod writes;
 pub use connection::serve;
 pub(crate) use connection::serve_from;
 
-use super::{Authorizer, Dispatcher, buffers::Buffers};
-use crate::{admin::ClusterInfo, limits, metrics::Connections, runtime_config::RuntimeConfig};
+use super::{Authorizer, Dispatcher};
+use crate::{admin::ClusterInfo, metrics::Connections, runtime_config::RuntimeConfig};
 use later::Later;
 use std::sync::Arc;
 
@@ -41,7 +41,6 @@ pub struct MemcachedFrontend {
     live: Arc<RuntimeConfig>,
     connections: Arc<Connections>,
     /// What large requests and answers take together.
-    buffers: Buffers,
     /// The flush that is still to come.
     later: Later,
 }
@@ -56,8 +55,7 @@ impl MemcachedFrontend {
         live: Arc<RuntimeConfig>,
         connections: Arc<Connections>,
     ) -> Self {
-        let buffers = Buffers::new(limits::MEMCACHED_BUFFER_BYTES);
-        Self { dispatcher, gate, info, live, connections, buffers, later: Later::default() }
+        Self { dispatcher, gate, info, live, connections, later: Later::default() }
     }
 }
 

@@ -1,7 +1,11 @@
 //! The clients of the frontend: what each is, what it holds, and how it is let go.
 
 use super::session::Session;
-use crate::{metrics::Ending, request_log::Caller};
+use crate::{
+    coordinator::{Account, Room},
+    metrics::Ending,
+    request_log::Caller,
+};
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -10,7 +14,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::poll_fn,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     task::Poll,
@@ -26,16 +30,20 @@ const UNIT: usize = 1024;
 pub(super) struct Clients {
     // Held to come, to go, and by who looks at all of them.
     all: Mutex<BTreeMap<u64, Arc<Client>>>,
-    /// Units that all of them hold together: the sum of their own counts.
-    held: AtomicUsize,
+    /// What all of them hold together: the sum of their own counts, and what they share.
+    held: Account,
+    /// The shared bytes of those that were let go. They may be free in a moment, so nobody else goes for them.
+    leaving: Account,
 }
 
 /// One client, as others see it.
 #[derive(Debug)]
 pub(super) struct Client {
     number: u64,
-    /// Units it holds.
+    /// Units it holds alone.
     held: AtomicUsize,
+    /// Its part of [`Clients::leaving`].
+    leaving: OnceLock<Room>,
     // Both held for an instant.
     seen: Mutex<ClientState>,
     ending: Mutex<Option<Ending>>,
@@ -65,6 +73,8 @@ pub(super) struct Holding {
     pub(super) unsent: usize,
     /// All memory for replies.
     pub(super) output: usize,
+    /// The part of it that is published payloads. These count once for all their subscribers.
+    pub(super) shared: usize,
     /// Commands that are under way.
     pub(super) running: usize,
     /// Memory for those, and for values that wait to be encoded.
@@ -96,6 +106,10 @@ impl Drop for Present<'_> {
 }
 
 impl Clients {
+    pub(super) fn new(held: Account) -> Self {
+        Self { held, ..Self::default() }
+    }
+
     /// Takes a client in.
     pub(super) fn enter(&self, session: &Session) -> Present<'_> {
         let seen =
@@ -103,6 +117,7 @@ impl Clients {
         let client = Arc::new(Client {
             number: session.id,
             held: AtomicUsize::new(0),
+            leaving: OnceLock::new(),
             seen: Mutex::new(seen),
             ending: Mutex::new(None),
             ended: Notify::new(),
@@ -174,28 +189,28 @@ impl Clients {
     pub(super) fn end_largest(&self, limit: usize) {
         while self.exceed(limit) {
             let all = self.all.lock();
-            let holders = all.values().filter(|client| client.held.load(Relaxed) > 0);
+            let holders = all
+                .values()
+                .filter(|client| client.leaving.get().is_none() && client.holding().bytes() >= UNIT);
             let evictable = holders.filter(|client| !client.seen.lock().session.no_evict);
-            let Some(largest) = evictable.max_by_key(|client| client.held.load(Relaxed)).cloned() else {
+            let Some(largest) = evictable.max_by_key(|client| client.holding().bytes()).cloned() else {
                 return;
             };
             drop(all);
             largest.end(Ending::ClientMemory);
+            largest.leaving.get_or_init(|| self.leaving.room(largest.holding().shared));
             self.count(&largest, 0);
         }
     }
 
     /// Whether all together hold more than `limit` bytes.
     pub(super) fn exceed(&self, limit: usize) -> bool {
-        self.held.load(Relaxed).saturating_mul(UNIT) > limit
+        self.held.bytes().saturating_sub(self.leaving.bytes()) > limit
     }
 
-    /// Counts `units` for a client from now on; says how many it had before.
-    fn count(&self, client: &Client, units: usize) -> usize {
-        let before = client.held.swap(units, Relaxed);
-        // Wraps around where it shrinks, which adds up all the same.
-        self.held.fetch_add(units.wrapping_sub(before), Relaxed);
-        before
+    /// Counts `units` for a client from now on.
+    fn count(&self, client: &Client, units: usize) {
+        self.held.replace(UNIT * client.held.swap(units, Relaxed), UNIT * units);
     }
 }
 
@@ -204,19 +219,19 @@ impl Present<'_> {
     /// together hold more than `limit` bytes now, the largest is let go.
     pub(super) fn note(&self, holding: Holding, sent: Option<(&'static str, UnixMillis)>, limit: usize) {
         let mut seen = self.client.seen.lock();
-        seen.holding = holding;
+        let before = std::mem::replace(&mut seen.holding, holding);
         if let Some((command, now)) = sent {
             seen.session.command = command;
             seen.active = now;
         }
         drop(seen);
-        let units = holding.bytes() / UNIT;
+        let units = (holding.bytes() - holding.shared) / UNIT;
         // One that was let go is counted no more.
         if units != self.client.held.load(Relaxed) && self.client.ending.lock().is_none() {
-            let before = self.clients.count(&self.client, units);
-            if units > before && self.clients.exceed(limit) {
-                self.clients.end_largest(limit);
-            }
+            self.clients.count(&self.client, units);
+        }
+        if holding.bytes() / UNIT > before.bytes() / UNIT {
+            self.clients.end_largest(limit);
         }
     }
 
@@ -250,6 +265,10 @@ impl Present<'_> {
 }
 
 impl Client {
+    fn holding(&self) -> Holding {
+        self.seen.lock().holding
+    }
+
     /// Asks the connection to end. The first reason counts.
     fn end(&self, ending: Ending) {
         self.ending.lock().get_or_insert(ending);
@@ -289,9 +308,9 @@ mod tests {
         assert_eq!((ending(&entered[0]), ending(&entered[2])), (None, None));
         // It holds that much until it has really gone, but counts no more.
         entered[1].note(holding(70 * UNIT), None, LIMIT);
-        assert_eq!(clients.held.load(Relaxed), 41);
+        assert_eq!(clients.held.bytes(), 41 * UNIT);
         drop(entered);
-        assert_eq!(clients.held.load(Relaxed), 0);
+        assert_eq!(clients.held.bytes(), 0);
         assert!(clients.list().is_empty());
     }
 

@@ -159,8 +159,8 @@ struct Connection<'a> {
     call: Option<program::Call>,
     /// Commands since `MULTI`.
     transaction: Transaction,
-    /// Bytes of the messages that wait for the client.
-    mail: usize,
+    /// Bytes of the messages that wait for the client, and of their payloads.
+    mail: (usize, usize),
     /// A push about the nodes that waits for its place between replies.
     notice: Option<Bytes>,
     watch: Watch,
@@ -204,7 +204,7 @@ impl<'a> Connection<'a> {
             order: Order::default(),
             call: None,
             transaction: Transaction::default(),
-            mail: 0,
+            mail: (0, 0),
             notice: None,
             watch: Watch::default(),
             meter: None,
@@ -221,7 +221,7 @@ impl<'a> Connection<'a> {
         self.input.shrink();
         let must_read = self.is_full();
         self.pipeline.report(must_read);
-        self.present.note(self.holding(), sent, self.frontend.live.client_memory());
+        self.present.note(self.holding(), sent, self.frontend.buffers.resp_limit());
     }
 
     fn holding(&self) -> Holding {
@@ -229,7 +229,8 @@ impl<'a> Connection<'a> {
             unread: self.input.bytes.len(),
             input: self.input.held_bytes() + self.transaction.held_bytes(),
             unsent: self.outbox.output.unsent(),
-            output: self.outbox.output.held_bytes() + self.mail,
+            output: self.outbox.output.held_bytes() + self.mail.0,
+            shared: self.outbox.payloads.min(self.outbox.output.value_bytes()) + self.mail.1,
             running: self.pipeline.len() + usize::from(self.waiting.is_some()),
             under_way: self.pipeline.held_bytes() + self.outbox.kept_bytes(),
         }

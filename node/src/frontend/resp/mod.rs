@@ -60,6 +60,7 @@ use super::{Authorizer, Dispatcher};
 pub use super::{Backend, tracking::Tracker};
 use crate::{
     admin::ClusterInfo,
+    coordinator::Buffers,
     failover::Failover,
     limits,
     metrics::{Connections, Load, Place},
@@ -97,6 +98,7 @@ pub struct RespFrontend {
     info: Arc<dyn ClusterInfo>,
     counters: Arc<RespCounters>,
     live: Arc<RuntimeConfig>,
+    buffers: Buffers,
     clients: Clients,
     tracker: Arc<Tracker>,
     subscriptions: Arc<Subscriptions>,
@@ -170,13 +172,15 @@ impl RespFrontend {
         live: Arc<RuntimeConfig>,
     ) -> Self {
         let dispatcher = released::dispatcher_of(&*backend);
+        let buffers =
+            dispatcher.as_ref().map_or_else(|| Buffers::new(live.clone()), |it| it.buffers().clone());
         Self {
             log: dispatcher.as_ref().map(Dispatcher::log).cloned().unwrap_or_default(),
             dispatcher,
             backend,
             gate,
             info,
-            subscriptions: Arc::new(Subscriptions::new(counters.clone())),
+            subscriptions: Arc::new(Subscriptions::new(counters.clone(), buffers.resp().clone())),
             waiters: Arc::new(Waiters::new(counters.clone())),
             bus: None,
             config_editor: None,
@@ -184,7 +188,8 @@ impl RespFrontend {
             has_io_uring: false,
             counters,
             live,
-            clients: Clients::default(),
+            clients: Clients::new(buffers.resp().clone()),
+            buffers,
             tracker: Arc::default(),
             stats: CommandStats::default(),
             rates: Mutex::default(),

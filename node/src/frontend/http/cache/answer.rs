@@ -7,8 +7,8 @@ use super::{
     content::Content,
 };
 use crate::{
-    coordinator::{ExistedReply, GetReply, Outcome},
-    frontend::{STREAM_NEEDS_RESP, buffers::Buffers, wrong_type},
+    coordinator::{Buffers, ExistedReply, GetReply, Outcome},
+    frontend::{STREAM_NEEDS_RESP, wrong_type},
 };
 use axum::{
     body::Body,
@@ -98,9 +98,9 @@ pub(super) fn value(
     }
     let (media_type, body) = match (format, collection) {
         (_, Some((collection, now))) => {
-            (JSON, buffers.hold(json(&AnyValue::Collection(Content::of(collection, now)?))?)?.into_bytes())
+            (JSON, buffers.hold(json(&AnyValue::Collection(Content::of(collection, now)?))?)?)
         }
-        (Format::Bytes, None) => (BYTES, value.into_bytes()),
+        (Format::Bytes, None) => (BYTES, buffers.hold(value.into_bytes())?),
         (Format::Json, None) => {
             let Some(value) = text(&value) else {
                 return Err(Problem::not_acceptable(
@@ -108,7 +108,7 @@ pub(super) fn value(
                 )
                 .with_headers(headers));
             };
-            (JSON, buffers.hold(json(&AnyValue::String(Read { value }))?)?.into_bytes())
+            (JSON, buffers.hold(json(&AnyValue::String(Read { value }))?)?)
         }
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));

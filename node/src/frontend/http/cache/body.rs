@@ -4,7 +4,7 @@ use super::super::problem::Problem;
 use super::accept::{BYTES, JSON};
 use super::list::List;
 use super::request::{MOST_TTL_SECONDS, TTL_SECONDS};
-use crate::frontend::buffers::{Buffers, ChargedBytes, Room};
+use crate::coordinator::{Buffers, Room};
 use crate::limits;
 use axum::{
     body::{Body, HttpBody as _},
@@ -107,7 +107,8 @@ pub(super) async fn stored(
 ) -> Result<Stored, Problem> {
     let media_type = media_type(headers)?;
     if media_type.eq_ignore_ascii_case(BYTES) {
-        let value = value(read(body, MAX_VALUE_BYTES, "value", buffers).await?.into_bytes())?;
+        let (bytes, room) = read(body, MAX_VALUE_BYTES, "value", buffers).await?;
+        let value = value(Buffers::guarded(room, bytes.into()))?;
         return Ok(Stored { value, ttl_seconds });
     }
     if !media_type.eq_ignore_ascii_case(JSON) {
@@ -184,9 +185,9 @@ async fn document<T: DeserializeOwned>(
     limit: usize,
     buffers: &Buffers,
 ) -> Result<(T, Room), Problem> {
-    let bytes = read(body, limit, "body", buffers).await?;
-    let document = parse(bytes.as_slice()).map_err(Problem::invalid)?;
-    Ok((document, bytes.into_room()))
+    let (bytes, room) = read(body, limit, "body", buffers).await?;
+    let document = parse(&bytes).map_err(Problem::invalid)?;
+    Ok((document, room))
 }
 
 pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
@@ -202,7 +203,7 @@ pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     Ok(document)
 }
 
-async fn read(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<ChargedBytes, Problem> {
+async fn read(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<(Vec<u8>, Room), Problem> {
     in_time(limits::HTTP_BODY_PATIENCE, read_all(body, limit, what, buffers)).await
 }
 
@@ -215,7 +216,12 @@ async fn in_time<T>(
 }
 
 /// Reads a body of at most `limit` bytes.
-async fn read_all(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<ChargedBytes, Problem> {
+async fn read_all(
+    body: Body,
+    limit: usize,
+    what: &str,
+    buffers: &Buffers,
+) -> Result<(Vec<u8>, Room), Problem> {
     let too_large = |len: &dyn std::fmt::Display| {
         Problem::too_large(format!("{what} of {len} bytes exceeds the limit of {limit} bytes"))
     };
@@ -224,16 +230,17 @@ async fn read_all(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Re
     if announced > limit as u64 {
         return Err(too_large(&announced));
     }
-    let mut held = buffers.hold(Vec::new())?;
+    let (mut held, mut room) = (Vec::new(), buffers.others().room(0));
     let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|error| Problem::invalid(format!("body: {error}")))?;
-        if held.as_slice().len() + chunk.len() > limit {
+        if held.len() + chunk.len() > limit {
             return Err(too_large(&format_args!("more than {limit}")));
         }
-        held.extend(&chunk, buffers)?;
+        buffers.resize(&mut room, held.len() + chunk.len())?;
+        held.extend_from_slice(&chunk);
     }
-    Ok(held)
+    Ok((held, room))
 }
 
 #[cfg(test)]
@@ -248,7 +255,7 @@ mod tests {
     #[tokio::test]
     async fn a_body_that_never_ends_is_given_up() {
         let begun = stream::once(async { Chunk::Ok("v".into()) }).chain(stream::pending());
-        let buffers = Buffers::new(limits::HTTP_BUFFER_BYTES);
+        let buffers = Buffers::new(crate::test_support::live().into());
         let reading = read_all(Body::from_stream(begun), 10, "value", &buffers);
         let problem = in_time(Duration::from_millis(10), reading).await.unwrap_err();
         assert_eq!(problem.into_response().status(), 408);
@@ -259,7 +266,7 @@ mod tests {
         // Polled once more than there are chunks within the limit, it would never be done.
         let chunks = stream::iter(["1234", "5678", "9"].map(|chunk| Chunk::Ok(chunk.into())));
         let endless = Body::from_stream(chunks.chain(stream::pending()));
-        let buffers = Buffers::new(limits::HTTP_BUFFER_BYTES);
+        let buffers = Buffers::new(crate::test_support::live().into());
         let problem = read_all(endless, 8, "value", &buffers).now_or_never().unwrap().unwrap_err();
         assert_eq!(problem.into_response().status(), 413);
     }

@@ -28,8 +28,8 @@ use super::{
     route::{Route, Served},
 };
 use crate::{
-    coordinator::{CoordinatorError, QueryReply, RequestOptions},
-    frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers, error_map::Kind},
+    coordinator::{Buffers, CoordinatorError, QueryReply, RequestOptions},
+    frontend::{Backend as _, Command, Dispatcher, Reply, error_map::Kind},
     limits,
 };
 use accept::Format;
@@ -49,7 +49,7 @@ use shoal_commands::{
 use shoal_proto::types::Key;
 
 pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {
-    let cache = Cache { dispatcher, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES), checked: None };
+    let cache = Cache { buffers: dispatcher.buffers().clone(), dispatcher, checked: None };
     let plain = [
         cache.serve(&routes::READ, read),
         cache.serve(&routes::CREATE, create),

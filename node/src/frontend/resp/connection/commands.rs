@@ -169,6 +169,8 @@ impl Connection<'_> {
     /// Lets other tasks run. With nothing under way, it also waits behind the other busy connections.
     pub(super) async fn give_way(&mut self) {
         let work = std::mem::take(&mut self.work);
+        // What its last write has freed must not count while it waits.
+        self.settle(None);
         // A backup rests between its slices, and would keep its place meanwhile.
         match self.dispatcher.filter(|_| self.pipeline.is_empty() && !self.is_backup) {
             Some(dispatcher) => dispatcher.cores().next_turn(work).await,

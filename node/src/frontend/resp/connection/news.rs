@@ -19,7 +19,7 @@ impl Connection<'_> {
     /// Tells the client what it has not asked for, once all it has asked for is answered: what it was told to forget it must
     /// have got before.
     pub(super) fn tell_news(&mut self) {
-        self.mail = 0;
+        self.mail = (0, 0);
         if self.notice.is_some() && self.is_between_replies() {
             let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
             Writer::new(&mut self.outbox.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
@@ -30,6 +30,7 @@ impl Connection<'_> {
         let session = &self.session;
         let Some(news) = &session.news else { return };
         if self.is_between_replies() {
+            let before = self.outbox.output.value_bytes();
             let mut writer = Writer::new(&mut self.outbox.output, session.protocol);
             let identity = session.identity.as_ref();
             news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
@@ -39,6 +40,7 @@ impl Connection<'_> {
             } else {
                 news.take_messages(usize::MAX);
             }
+            self.outbox.payloads += self.outbox.output.value_bytes() - before;
         }
         match news.message_bytes() {
             Some(bytes) => self.mail = bytes,

@@ -24,6 +24,8 @@ pub(super) struct Outbox {
     pub(super) output: Output,
     /// The client may be sending all it has before it reads: until it has taken all replies, these pile up.
     pub(super) is_ahead: bool,
+    /// Bytes of published payloads that the output has shared since it was last empty.
+    pub(super) payloads: usize,
     /// An answer for which there is no room among them, and its bytes.
     kept: Option<(Answer, usize)>,
 }
@@ -33,7 +35,9 @@ impl Outbox {
     #[inline]
     pub(super) fn took(&mut self, count: usize) -> bool {
         let is_empty = self.output.took(count);
-        self.is_ahead &= !is_empty;
+        if is_empty {
+            (self.is_ahead, self.payloads) = (false, 0);
+        }
         is_empty
     }
 

@@ -10,12 +10,15 @@ pub(in crate::frontend::resp) struct Mailbox {
     /// Each with the pattern that it has matched, if any.
     messages: VecDeque<(Message, Option<Bytes>)>,
     bytes: usize,
+    /// Those of them that are payloads, which subscribers share.
+    payloads: usize,
     has_overflowed: bool,
 }
 
 impl Mailbox {
     pub(in crate::frontend::resp) fn push(&mut self, message: &Message, pattern: Option<&Bytes>) {
         self.bytes += bytes(message, pattern);
+        self.payloads += message.payload.len();
         if self.has_overflowed || self.bytes > limits::PUBSUB_QUEUE_BYTES {
             *self = Self { has_overflowed: true, ..Self::default() };
         } else {
@@ -23,14 +26,15 @@ impl Mailbox {
         }
     }
 
-    /// `None` once it has overflowed. Only the end of its connection tells a subscriber that it has missed messages.
-    pub(in crate::frontend::resp) fn bytes(&self) -> Option<usize> {
-        (!self.has_overflowed).then_some(self.bytes)
+    /// All bytes, and those of payloads. `None` once it has overflowed.
+    /// Only the end of its connection tells a subscriber that it has missed messages.
+    pub(in crate::frontend::resp) fn bytes(&self) -> Option<(usize, usize)> {
+        (!self.has_overflowed).then_some((self.bytes, self.payloads))
     }
 
     /// Takes the oldest messages, of about `most` bytes together.
     pub(in crate::frontend::resp) fn take(&mut self, most: usize) -> Self {
-        if self.bytes().is_some_and(|bytes| bytes <= most) {
+        if self.bytes().is_some_and(|(bytes, _)| bytes <= most) {
             return std::mem::take(self);
         }
         let mut taken = Self::default();
@@ -40,6 +44,7 @@ impl Mailbox {
             taken.push(&message, pattern.as_ref());
         }
         self.bytes -= taken.bytes;
+        self.payloads -= taken.payloads;
         taken
     }
 
@@ -54,12 +59,13 @@ impl Mailbox {
     pub(in crate::frontend::resp) fn write(&self, writer: &mut Writer<'_>) {
         for (Message { kind, channel, payload }, pattern) in &self.messages {
             let parts: &[&[u8]] = match (kind, pattern) {
-                (_, Some(pattern)) => &[b"pmessage", pattern, channel, payload],
-                (MessageKind::Sharded, None) => &[b"smessage", channel, payload],
-                (_, None) => &[b"message", channel, payload],
+                (_, Some(pattern)) => &[b"pmessage", pattern, channel],
+                (MessageKind::Sharded, None) => &[b"smessage", channel],
+                (_, None) => &[b"message", channel],
             };
-            writer.message(parts.len());
+            writer.message(parts.len() + 1);
             parts.iter().for_each(|part| writer.bulk(part));
+            writer.shared(payload);
         }
     }
 }

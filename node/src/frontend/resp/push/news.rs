@@ -71,7 +71,7 @@ impl News {
     }
 
     /// See [`Mailbox::bytes`].
-    pub(in crate::frontend::resp) fn message_bytes(&self) -> Option<usize> {
+    pub(in crate::frontend::resp) fn message_bytes(&self) -> Option<(usize, usize)> {
         self.mailbox.lock().bytes()
     }
 

@@ -1,12 +1,13 @@
 //! Which clients of this node subscribe to what.
 
 use super::news::News;
-use crate::{frontend::resp::RespCounters, limits, operations::Glob, pubsub::Interest};
+use crate::{coordinator::Account, frontend::resp::RespCounters, limits, operations::Glob, pubsub::Interest};
 use bytes::Bytes;
 use parking_lot::RwLock;
 pub(in crate::frontend::resp) use shoal_commands::table::Subscription as Kind;
 use shoal_proto::types::{Message, MessageKind};
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -22,6 +23,8 @@ pub(in crate::frontend::resp) struct Subscriptions {
     // At times read under a lock of the store.
     table: RwLock<Table>,
     counters: Arc<RespCounters>,
+    /// Counts each payload once, however many subscribers wait for it.
+    memory: Account,
 }
 
 #[derive(Default)]
@@ -39,8 +42,8 @@ struct Topic {
 }
 
 impl Subscriptions {
-    pub(in crate::frontend::resp) fn new(counters: Arc<RespCounters>) -> Self {
-        Self { table: RwLock::default(), counters }
+    pub(in crate::frontend::resp) fn new(counters: Arc<RespCounters>, memory: Account) -> Self {
+        Self { table: RwLock::default(), counters, memory }
     }
 
     /// Returns whether the subscription is new, or which limit refuses it.
@@ -152,11 +155,15 @@ impl Subscriptions {
     /// Queues `message` for each subscription that it matches, and counts these.
     pub(in crate::frontend::resp) fn deliver(&self, message: &Message) -> usize {
         let (mut count, is_sharded) = (0, message.kind == MessageKind::Sharded);
+        let counted = LazyCell::new(|| Message {
+            payload: self.memory.charge(message.payload.clone()),
+            ..message.clone()
+        });
         self.visit(
             if is_sharded { Kind::ShardChannel } else { Kind::Channel },
             &message.channel,
             |topic, pattern| {
-                topic.subscribers.values().for_each(|news| news.message(message, pattern));
+                topic.subscribers.values().for_each(|news| news.message(&counted, pattern));
                 count += topic.subscribers.len();
             },
         );

@@ -76,7 +76,12 @@ impl Output {
 
     /// Memory it takes.
     pub(in crate::frontend::resp) fn held_bytes(&self) -> usize {
-        self.encoded.capacity() + self.in_values + self.first_written
+        self.encoded.capacity() + self.value_bytes()
+    }
+
+    /// The part of that which is values that were not copied.
+    pub(in crate::frontend::resp) fn value_bytes(&self) -> usize {
+        self.in_values + self.first_written
     }
 
     /// Memory it may come to take as it grows: the room for small replies doubles whenever it is used up.

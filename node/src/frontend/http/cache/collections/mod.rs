@@ -14,7 +14,10 @@ use super::{
     request::{self, Query, TTL_SECONDS, no_conditions},
     whole::Whole,
 };
-use crate::{coordinator::RequestOptions, frontend::buffers::Room, limits};
+use crate::{
+    coordinator::{RequestOptions, Room},
+    limits,
+};
 use axum::{
     body::Body,
     extract::State,
@@ -199,8 +202,7 @@ impl Call {
             }
             None => error.into(),
         })?;
-        Ok(([(header::CONTENT_TYPE, JSON), (header::CACHE_CONTROL, "no-store")], held.into_bytes())
-            .into_response())
+        Ok(([(header::CONTENT_TYPE, JSON), (header::CACHE_CONTROL, "no-store")], held).into_response())
     }
 }
 

@@ -6,7 +6,7 @@ use super::super::{
     request::key_from,
 };
 use super::{Answers, Least};
-use crate::frontend::buffers::Buffers;
+use crate::coordinator::Buffers;
 use crate::frontend::{Dispatcher, Reply};
 use axum::{
     body::Body,
@@ -73,7 +73,7 @@ pub(in super::super) fn found(
         }
         values.push((key, value));
     }
-    let body = buffers.hold(json(&Document(&values))?)?.into_bytes();
+    let body = buffers.hold(json(&Document(&values))?)?;
     let mut headers = least.0.as_ref().map(outcome).unwrap_or_default();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));
     Ok((headers, Body::from(body)).into_response())

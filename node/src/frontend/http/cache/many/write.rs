@@ -9,8 +9,7 @@ use super::super::{
     mismatch, request,
 };
 use super::{Answers, Keyed, Least};
-use crate::coordinator::CoordinatorError;
-use crate::frontend::buffers::Buffers;
+use crate::coordinator::{Buffers, CoordinatorError};
 use crate::frontend::{Command, Dispatcher, Reply, error_map};
 use axum::{
     body::Body,
@@ -133,7 +132,7 @@ pub(in super::super) fn written(
         };
         results.push((key, each));
     }
-    let body = buffers.hold(json(&Document(&results))?)?.into_bytes();
+    let body = buffers.hold(json(&Document(&results))?)?;
     let mut headers = least.0.as_ref().map(outcome).unwrap_or_default();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));

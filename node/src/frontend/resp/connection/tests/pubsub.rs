@@ -66,3 +66,24 @@ async fn a_subscriber_that_does_not_read_is_disconnected() {
     assert_eq!(frontend.counters.connections.ended(Ending::OutputLimit), 1);
     assert_eq!((frontend.publish(&message), frontend.counters.subscriptions()), (0, 0));
 }
+
+#[tokio::test]
+async fn a_message_counts_once_however_many_subscribers_wait_for_it() {
+    let (frontend, payload) = (frontend(), "x".repeat(200_000));
+    frontend.live.set(&[("client_memory", "1MiB")]).unwrap();
+    let publish = |channel| frontend.publish(&Message::new(MessageKind::Plain, channel, payload.as_bytes()));
+    let (mut clients, mut stalled) =
+        ([(); 20].map(|()| Client::connect(&frontend)), Client::connect(&frontend));
+    for client in &mut clients {
+        client.ask("SUBSCRIBE c", &frames('*', &["subscribe c :1"])).await;
+    }
+    stalled.ask("SUBSCRIBE d", &frames('*', &["subscribe d :1"])).await;
+    assert_eq!(publish(b"c"), clients.len());
+    while publish(b"d") > 0 {
+        tokio::task::yield_now().await;
+    }
+    for client in &mut clients {
+        client.expect(&frames('*', &[&format!("message c {payload}")])).await;
+    }
+    assert_eq!(frontend.counters.connections.ended(Ending::ClientMemory), 1);
+}

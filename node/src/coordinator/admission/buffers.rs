@@ -1,0 +1,160 @@
+//! The memory that a node holds for its clients, on all protocols.
+//!
+//! RESP makes room by closing its largest clients, and the other protocols refuse what finds none. Each of these two sides may use
+//! what the other leaves of `client_memory`, and a quarter of it in any case. So stalled clients of one cannot shut the other out.
+
+use crate::{coordinator::CoordinatorError, limits, runtime_config::RuntimeConfig};
+use bytes::Bytes;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+/// The counts of one node. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Buffers(Arc<Counts>);
+
+struct Counts {
+    live: Arc<RuntimeConfig>,
+    resp: Account,
+    others: Account,
+}
+
+/// A sum of bytes. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Account(Arc<AtomicUsize>);
+
+/// Bytes that count in an account until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Room {
+    account: Account,
+    bytes: usize,
+}
+
+impl Buffers {
+    pub(crate) fn new(live: Arc<RuntimeConfig>) -> Self {
+        Self(Arc::new(Counts { live, resp: Account::default(), others: Account::default() }))
+    }
+
+    /// What RESP clients hold.
+    pub(crate) fn resp(&self) -> &Account {
+        &self.0.resp
+    }
+
+    /// What they may hold.
+    #[inline]
+    pub(crate) fn resp_limit(&self) -> usize {
+        left_by(&self.0.others, self.0.live.client_memory())
+    }
+
+    /// What the clients of the other protocols hold.
+    pub(crate) fn others(&self) -> &Account {
+        &self.0.others
+    }
+
+    /// The same `bytes`, whose last clone drops `guard`.
+    pub(crate) fn guarded(guard: impl Send + 'static, bytes: Bytes) -> Bytes {
+        struct Guarded<G>(Bytes, G);
+
+        impl<G> AsRef<[u8]> for Guarded<G> {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+
+        Bytes::from_owner(Guarded(bytes, guard))
+    }
+
+    /// Checks whether these may hold so many more `bytes`. A small request or reply always passes.
+    pub(crate) fn check(&self, bytes: usize) -> Result<(), CoordinatorError> {
+        let Counts { live, resp, others } = &*self.0;
+        let limit = || match live.client_memory() {
+            // "No limit" holds only for RESP.
+            usize::MAX => limits::HTTP_BUFFER_BYTES,
+            budget => left_by(resp, budget.max(limits::LEAST_BUFFER_BYTES)),
+        };
+        if bytes <= limits::SMALL_BODY_BYTES || others.bytes() + bytes <= limit() {
+            return Ok(());
+        }
+        Err(CoordinatorError::Overloaded("too many large bodies are being received or sent"))
+    }
+}
+
+#[inline]
+fn left_by(other_side: &Account, budget: usize) -> usize {
+    budget.saturating_sub(other_side.bytes()).max(budget / 4)
+}
+
+impl Account {
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn replace(&self, before: usize, after: usize) {
+        // Wraps around where it shrinks, which adds up all the same.
+        self.0.fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+
+    pub(crate) fn room(&self, bytes: usize) -> Room {
+        let mut room = Room { account: self.clone(), bytes: 0 };
+        room.resize(bytes);
+        room
+    }
+
+    /// Counts `bytes` once, until their last clone is dropped.
+    pub(crate) fn charge(&self, bytes: Bytes) -> Bytes {
+        Buffers::guarded(self.room(bytes.len()), bytes)
+    }
+}
+
+impl Room {
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    #[inline]
+    pub(crate) fn resize(&mut self, bytes: usize) {
+        if bytes != self.bytes() {
+            self.account.replace(std::mem::replace(&mut self.bytes, bytes), bytes);
+        }
+    }
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::live;
+
+    const ALL: usize = limits::RESP_CLIENT_BYTES;
+
+    #[test]
+    fn each_side_gets_what_the_other_leaves_and_at_least_a_quarter() {
+        let buffers = Buffers::new(live().into());
+        for (taken, left) in [(0, ALL), (ALL / 2, ALL / 2), (ALL, ALL / 4)] {
+            let resp = buffers.resp().room(taken);
+            assert!(buffers.check(left).is_ok() && buffers.check(left + 1).is_err());
+            drop(resp);
+            let _others = buffers.others().room(taken);
+            assert_eq!(buffers.resp_limit(), left);
+            assert!(buffers.check(limits::SMALL_BODY_BYTES).is_ok());
+        }
+    }
+
+    #[test]
+    fn shared_bytes_count_once_until_the_last_part_is_dropped() {
+        let account = Account::default();
+        let part = account.charge(vec![0; 10].into()).slice(..1);
+        assert_eq!(account.bytes(), 10);
+        drop(part);
+        assert_eq!(account.bytes(), 0);
+    }
+}
