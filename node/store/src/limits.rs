@@ -31,6 +31,8 @@ pub(crate) const WITHOUT_PAST_BYTES: usize = if cfg!(madsim) { SHORT_COLLECTION_
 pub(crate) const PAST_PART: usize = 8;
 /// The least and the most bytes for them.
 pub(crate) const PAST_BYTES: RangeInclusive<usize> = 128 * 1024..=32 * 1024 * 1024;
+/// The patches that a lagging owner has refused take one part in so many of the size, within the same bounds.
+pub(crate) const MISSED_PART: usize = 4;
 /// Versions of one key that are pinned for one reason.
 pub(crate) const PINS: usize = 16;
 /// Keys with past or pinned versions.

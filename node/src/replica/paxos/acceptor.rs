@@ -63,6 +63,7 @@ impl Acceptor<'_> {
     ) -> Result<(), Refusal> {
         let _agreeing = self.lanes.agreeing(accept.vnode);
         let view = self.admit_round(check, accept.vnode, accept.ballot, keys(accept)).inspect_err(|_| {
+            self.keep_missed(accept, now);
             // The other owners may decide it all the same, as when its leader's next claim has overtaken it.
             if self.local.cluster.glance().has_edits_at_one() {
                 self.local.vnodes.lag.suspect(accept.vnode, now);
@@ -81,7 +82,7 @@ impl Acceptor<'_> {
         now: UnixMillis,
     ) -> Result<(), Refusal> {
         let Accept { vnode, ballot, .. } = *accept;
-        let patched = self.patched(accept, now)?;
+        let patched = self.patched(accept, now).inspect_err(|_| self.keep_missed(accept, now))?;
         if kind != AcceptKind::Store && !is_finishing {
             // Otherwise a quorum may have agreed to it, and a refusal would stop all edits of the vnode.
             self.admit_transaction(accept, &patched)?;
@@ -139,6 +140,13 @@ impl Acceptor<'_> {
         match self.local.write_copy(view, vnode, key, entry, cause(entry), now) {
             Ok(_) | Err(Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::NotOwner) => Ok(()),
             Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// Keeps the patch of a refused round, to catch up by it. Among several keys, its base may be that of another.
+    fn keep_missed(&self, accept: &Accept, now: UnixMillis) {
+        if let ([patch], []) = (&accept.patches[..], &accept.entries[..]) {
+            self.store.keep_missed(accept.vnode, accept.ballot.tag, patch, now);
         }
     }
 

@@ -16,6 +16,7 @@
 //!
 //! Owners keep replaced versions for a minute, in up to an eighth of the collection's size beside `max_memory`; a sole owner
 //! without regions keeps none. During a transfer above 8 MiB, the receiver refuses edits of the key and does not lead its vnode.
+//! It keeps their patches, and applies them afterwards. If they pile up, it delays its refusals, which slows the rounds down.
 
 mod messages;
 mod sources;
@@ -28,10 +29,13 @@ use crate::{limits, mutant};
 use parking_lot::Mutex;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::transfer::{Chunk, Wanted};
-use shoal_proto::types::{Collection, Entry, Key, Refusal, Value, Vnode};
+use shoal_proto::types::{Collection, Entry, Key, Refusal, Splice, Value, Vnode};
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::sync::{Notify, Semaphore};
@@ -42,6 +46,10 @@ const ASKED_GAPS: usize = 512;
 const ATTEMPTS: u32 = 4;
 /// The pause between two of these attempts.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long an owner holds up each round while edits outrun its transfer.
+const BRAKE: Duration = Duration::from_millis(100);
+/// Splices that are applied before other tasks have their turn. That is more than most rounds add meanwhile.
+const REPLAYED_SPLICES: usize = 4_096;
 
 /// How a message depends on its collections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -208,6 +216,9 @@ impl Replicas {
                 break filled;
             }
             sometimes("transfer met a lengthy one");
+            if need == Need::Accept && local.store.misses_much(vnode, key, local.now()) {
+                tokio::time::sleep(BRAKE).await;
+            }
             if !need.waits() {
                 return Err(Refusal::Overloaded);
             }
@@ -230,6 +241,14 @@ impl Replicas {
         source: &dyn Source,
     ) -> Result<Option<Collection>, Refusal> {
         let Self { local, peers } = self;
+        if let Some((base, patches)) =
+            local.store.patches_to(vnode, key, entry.rank().revision(), local.now())
+        {
+            let _claim = peers.transfers.claim(key, need.means_lag().then_some(vnode));
+            if let Some(patched) = replay(base, &patches).await {
+                return Ok(Some(patched));
+            }
+        }
         let _running = peers.transfers.running.acquire().await;
         let mut bases = local.store.bases_of(vnode, key, local.now());
         let wanted = Wanted {
@@ -259,6 +278,20 @@ impl Replicas {
     }
 }
 
+/// It does not run in the background, where it would be slower than the edits.
+async fn replay(mut collection: Collection, patches: &[Arc<[Splice]>]) -> Option<Collection> {
+    let mut applied = 0;
+    for splices in patches {
+        if applied >= REPLAYED_SPLICES {
+            applied = 0;
+            tokio::task::yield_now().await;
+        }
+        collection = collection.patched(splices)?;
+        applied += splices.len();
+    }
+    Some(collection)
+}
+
 async fn insist(source: &dyn Source, wanted: &Wanted) -> Option<Chunk> {
     for _ in 1..ATTEMPTS {
         if let Some(chunk) = source.ask(wanted).await {
@@ -267,4 +300,53 @@ async fn insist(source: &dyn Source, wanted: &Wanted) -> Option<Chunk> {
         tokio::time::sleep(PAUSE).await;
     }
     source.ask(wanted).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{assembly::testing::TestNode, replica::FenceCheck};
+    use shoal_peer::{batch::fence, round::Intent};
+    use shoal_proto::types::{Accept, EditBallot, Patch, Tag, UnixMillis, ValueType, WriterId};
+
+    #[tokio::test]
+    async fn an_owner_catches_up_by_the_patches_that_it_has_refused_during_a_transfer() {
+        let (node, key) = (TestNode::alone(), Key::new("list").unwrap());
+        let (replicas, local) = (node.replicas(), &node.replicas().local);
+        let (view, now) = (local.cluster.view(), local.now());
+        let vnode = view.vnode_of(key.as_bytes()).unwrap();
+        let tag = |round: u8| {
+            let ticks = Tag::first_tick(UnixMillis(now.0 + u64::from(round)));
+            Tag::from_ticks(ticks, WriterId::member(2).unwrap()).unwrap()
+        };
+        let list = |entry: &Entry| entry.value().unwrap().collection().unwrap().clone();
+        let push = |mut list: Collection, round, items| {
+            list.splice(0..0, std::iter::repeat_n(&[round; 32 * 1024][..], items));
+            Entry::edit(tag(1), tag(round), Some((list.try_into().unwrap(), None)))
+        };
+        let offer = |tag, entries, patches| {
+            let ballot = EditBallot { tag, floor: None };
+            let accept = Accept { vnode, ballot, entries, patches, receipts: Vec::new(), horizon: None };
+            local.acceptor().accept(FenceCheck::Hash(fence(&view, vnode)), &accept, Intent::default(), now)
+        };
+        let held = push(Collection::new(ValueType::List), 1, 40);
+        let fetched = push(list(&held), 2, 1);
+        let next = push(list(&fetched), 3, 1);
+        let [undecided, last] = [4, 5].map(|round| push(list(&next), round, 1));
+        offer(tag(1), vec![(key.clone(), held)], Vec::new()).unwrap();
+        // The second is outbid, and the others lack their bases.
+        for (base, edit) in [(&next, &undecided), (&fetched, &next), (&next, &last)] {
+            assert!(!local.store.misses_much(vnode, &key, now));
+            offer(edit.rank().revision(), Vec::new(), Vec::from_iter(Patch::between(&key, base, edit)))
+                .unwrap_err();
+        }
+        assert!(local.store.misses_much(vnode, &key, now));
+
+        let mut entry = Entry::edit(tag(1), tag(5), Some((last.value().unwrap().shortened(), None)));
+        let nobody = Nearby::new(replicas, None);
+        assert_eq!(replicas.fill(&key, &mut entry, Need::Accept, &nobody).await, Err(Refusal::LacksBase));
+        local.store.pin_transferred(vnode, &key, (tag(2), &list(&fetched)), now);
+        replicas.fill(&key, &mut entry, Need::Accept, &nobody).await.unwrap();
+        assert!(entry == last);
+    }
 }

@@ -1,13 +1,14 @@
 //! Long collections. Beside the version that it holds, the store keeps some [`versions`] from which and to which nodes transfer.
 //! A collection that may outgrow its shard gets [`room`] from all shards.
 
+mod missed;
 mod room;
 mod versions;
 
 use super::{Holders, Store, limits};
 use parking_lot::Mutex;
-use shoal_proto::types::{Collection, Entry, Key, Tag, UnixMillis, Value, Vnode};
-use std::{collections::BTreeMap, time::Duration};
+use shoal_proto::types::{Collection, Entry, Key, Patch, Splice, Tag, UnixMillis, Value, Vnode};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use versions::{Reason, Versions};
 
 pub(super) use room::Loans;
@@ -51,6 +52,34 @@ impl Store {
         let mut bases = BTreeMap::from_iter(self.held_collection(vnode, key, now));
         bases.extend(self.kept.0.lock().0.get(key).into_iter().flat_map(Versions::bases));
         bases
+    }
+
+    /// Keeps a patch of the round of `ballot` that this owner has refused, if its key holds a large collection.
+    pub fn keep_missed(&self, vnode: Vnode, ballot: Tag, patch: &Patch, now: UnixMillis) {
+        if let Some(most) = self.room_for_missed(vnode, &patch.key, now) {
+            self.change_versions(vnode, &patch.key, |versions| versions.missed.add(ballot, patch, most, now));
+        }
+    }
+
+    /// Whether such patches fill so much of their room that a transfer may end too late for them.
+    #[must_use]
+    pub fn misses_much(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> bool {
+        let bytes = self.kept.0.lock().0.get(key).map_or(0, |versions| versions.missed.bytes);
+        self.room_for_missed(vnode, key, now).is_some_and(|most| bytes > most / 4)
+    }
+
+    /// A version of `key`, and the kept patches that make that of `ballot` of it.
+    #[must_use]
+    pub fn patches_to(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        ballot: Tag,
+        now: UnixMillis,
+    ) -> Option<(Collection, Vec<Arc<[Splice]>>)> {
+        let bases = self.bases_of(vnode, key, now);
+        let (base, patches) = self.kept.0.lock().0.get(key)?.missed.path(&bases, ballot)?;
+        Some((base.clone(), patches))
     }
 }
 
@@ -124,6 +153,12 @@ impl Store {
     /// Drops the versions of `key` that nobody uses at the moment. Returns false, and drops none, during a transfer.
     pub(super) fn drop_idle_versions(&self, key: &Key, now: UnixMillis) -> bool {
         self.kept.0.lock().0.get_mut(key).is_none_or(|versions| versions.drop_idle(now))
+    }
+
+    fn room_for_missed(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<usize> {
+        let size = self.held_collection(vnode, key, now)?.1.size();
+        let most = (size / limits::MISSED_PART).clamp(*limits::PAST_BYTES.start(), *limits::PAST_BYTES.end());
+        (size > limits::WITHOUT_PAST_BYTES).then_some(most)
     }
 
     fn held_collection(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<(Tag, Collection)> {

@@ -2,6 +2,7 @@
 //!
 //! A ballot names each. Regions mark the ballots of others, so all are compared as [exported](Tag::exported).
 
+use super::missed::Missed;
 use crate::limits::{PAST_BYTES, PAST_PART, PINS};
 use shoal_proto::types::{Collection, Tag, UnixMillis, Vnode};
 use std::{collections::VecDeque, time::Duration};
@@ -33,11 +34,12 @@ pub(super) struct Versions {
     past_bytes: usize,
     /// The least recently used come first.
     pins: VecDeque<(Kept, Reason)>,
+    pub(super) missed: Missed,
 }
 
 impl Versions {
     pub(super) fn new(vnode: Vnode) -> Self {
-        Self { vnode, past: VecDeque::new(), past_bytes: 0, pins: VecDeque::new() }
+        Self { vnode, past: VecDeque::new(), past_bytes: 0, pins: VecDeque::new(), missed: Missed::default() }
     }
 
     /// Keeps the version `old` that `new` replaces. The oldest go when a whole transfer would cost little more than they do.
@@ -47,6 +49,7 @@ impl Versions {
             // Pinned versions share as little with the new one, so each is a whole copy.
             self.expire(IN_USE, now);
         }
+        self.missed.forget_through(ballot);
         self.past.push_back((Kept { ballot: ballot.exported(), collection: old.clone(), used: now }, bytes));
         self.past_bytes += bytes;
         while self.past_bytes > (new.size() / PAST_PART).clamp(*PAST_BYTES.start(), *PAST_BYTES.end()) {
@@ -81,7 +84,7 @@ impl Versions {
 
     /// When a version was last pinned or replaced; `None` if there is none.
     pub(super) fn used(&self) -> Option<UnixMillis> {
-        self.pins.back().map(|it| it.0.used).max(self.past.back().map(|it| it.0.used))
+        self.pins.back().map(|it| it.0.used).max(self.past.back().map(|it| it.0.used)).max(self.missed.used)
     }
 
     /// The memory of the newest version.
@@ -93,6 +96,9 @@ impl Versions {
     /// Drops the versions that were not used for `life`.
     pub(super) fn expire(&mut self, life: Duration, now: UnixMillis) {
         let is_old = |kept: &Kept| now.saturating_since(kept.used) >= life;
+        if self.missed.used.is_some_and(|used| now.saturating_since(used) >= life) {
+            self.missed = Missed::default();
+        }
         self.pins.retain(|(kept, _)| !is_old(kept));
         while self.past.front().is_some_and(|(kept, _)| is_old(kept)) {
             self.drop_oldest();
