@@ -72,6 +72,10 @@ def measure(name: str, servers: list[Connection], ports: list[int], command: Cal
     for count in CONNECTIONS:
         with ProcessPoolExecutor(1) as aside, ExitStack() as stack:
             clients = [stack.enter_context(socket.create_connection(("127.0.0.1", ports[n % len(ports)]))) for n in range(count)]
+            # Otherwise the modest client would wait behind them to be accepted.
+            for client in clients:
+                client.sendall(encode(["PING"]))
+                client.recv(16)
             p99 = aside.submit(modest_p99, ports[0], encode(command("modest")))
             began, before = time.monotonic(), sum(it.milliseconds() for it in servers)
             done, errors = flood(clients, pipelines)
