@@ -5,16 +5,18 @@
 
 The arguments are numbers of nodes. A balancer is a pool of 12 connections that are spread evenly over the nodes. Nothing fails, and no
 other client calls. It prints the share of old answers among 500 reads, as the median and the range of the turns.
-TURNS may be set.
+The last column writes to a Valkey primary, and reads from a pool over it and its replicas. TURNS and PEER may be set.
 """
 
+import os
 import random
 import sys
 from contextlib import ExitStack
 from statistics import median
 
-from harness import TURNS, Connection, Machine, Reply, Server, Word, seeds
+from harness import TURNS, Connection, Machine, Reply, Server, Word, connected, free_port, seeds, wait_for
 
+PEER = os.environ.get("PEER", "valkey-server")
 READS, POOL = 500, 12
 # Whether the key holds 1 before, the change, the read, and its old answer.
 CASES: dict[str, tuple[bool, list[Word], str, Reply]] = {
@@ -26,17 +28,37 @@ CASES: dict[str, tuple[bool, list[Word], str, Reply]] = {
 }
 
 
-def percent_old(nodes: list[Server], level: str, case: str) -> float:
+def primary_and_replicas(machine: Machine, size: int) -> list[Server]:
+    def serve(*flags: str) -> Server:
+        port = free_port()
+        files = f"--dir {machine.directory} --logfile {port}.log --dbfilename {port}.rdb"
+        return Server(machine.stack, port, [PEER, "--port", str(port), "--bind", "127.0.0.1", *files.split(), *flags], None)
+
+    primary = serve("--repl-diskless-sync-delay", "0")
+    connection = connected(primary.process, primary.port)
+    replicas = [serve("--replicaof", "127.0.0.1", str(primary.port)) for _ in range(size - 1)]
+    wait_for("the replicas follow", lambda: connection.ask("INCR", "probe") and connection.ask("WAIT", size - 1, 100) == size - 1)
+    return [primary, *replicas]
+
+
+def percent_old(nodes: list[Server], level: str | None, case: str) -> float:
+    """Without a level, the first node is a primary, which takes all writes."""
     exists, (change, *arguments), read, old = CASES[case]
     pool = [Connection(node.process, node.port) for node in (nodes * POOL)[:POOL]]
     keys = [f"key:{random.getrandbits(64)}" for _ in range(READS)]
-    for connection in pool if level != "ONE" else []:
-        connection.ask("CL", level)
-    if exists:
-        pool[0].ask("CL", "ALL", "MSET", *(word for key in keys for word in (key, "1")))
+    writers = pool if level else pool[:: len(nodes)]
+    for connection in pool if level == "QUORUM" else []:
+        connection.ask("CL", "QUORUM")
+    pairs = [word for key in keys for word in (key, "1")]
+    if exists and level:
+        pool[0].ask("CL", "ALL", "MSET", *pairs)
+    elif exists:
+        pool[0].ask("MSET", *pairs)
+        pool[0].ask("WAIT", len(nodes) - 1, 0)
     count = 0
     for key in keys:
-        writer, reader = random.sample(pool, 2)
+        writer = random.choice(writers)
+        reader = random.choice([it for it in pool if it is not writer])
         writer.ask(change, key, *arguments)
         count += reader.ask(read, key) == old
     return 100 * count / READS
@@ -48,8 +70,8 @@ def main() -> None:
             machine = Machine(stack)
             started = [machine.node(number, 0, seeds(range(size))) for number in range(size)]
             nodes = [node.ready() for node in started]
-            print(f"\n| {size} nodes | One node, `ONE` | Balancer, `ONE` | Balancer, `QUORUM` |\n|---|---|---|---|")
-            routes = (nodes[:1], "ONE"), (nodes, "ONE"), (nodes, "QUORUM")
+            print(f"\n| {size} nodes | One node, `ONE` | Balancer, `ONE` | Balancer, `QUORUM` | Valkey with replicas |\n|---|---|---|---|---|")
+            routes = (nodes[:1], "ONE"), (nodes, "ONE"), (nodes, "QUORUM"), (primary_and_replicas(machine, size), None)
             for case in CASES:
                 columns = [[percent_old(*route, case) for _ in range(TURNS)] for route in routes]
                 print(f"| {case} |" + "".join(f" {median(it):.1f} % ({min(it):.1f}–{max(it):.1f}) |" for it in columns), flush=True)

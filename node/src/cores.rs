@@ -8,6 +8,7 @@
 //! that still holds a core for long. Busy connections take `turns`.
 
 mod budget;
+pub(crate) mod freezes;
 mod slices;
 mod turns;
 mod watchdog;
@@ -17,8 +18,12 @@ use shoal_peer::in_batches;
 #[cfg(not(madsim))]
 pub(crate) use shoal_socket::Core;
 use slices::{CountRequests, Slices};
-use std::sync::Arc;
-use tokio::{sync::Semaphore, task::JoinHandle};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::Semaphore,
+    task::{JoinHandle, yield_now},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 use turns::Turns;
 use watchdog::{Stalls, Watchdog, Watched};
@@ -33,6 +38,7 @@ pub(crate) struct Cores {
     slices: Arc<Slices>,
     turns: Arc<Turns>,
     watchdog: Arc<Watchdog>,
+    pub(crate) freezes: Arc<freezes::Freezes>,
 }
 
 impl Cores {
@@ -58,6 +64,7 @@ impl Cores {
             slices: slices.into(),
             turns: Arc::default(),
             watchdog: Arc::default(),
+            freezes: freezes::Freezes::new(),
         }
     }
 
@@ -107,6 +114,21 @@ impl Cores {
     /// could time out.
     pub(crate) async fn next_turn(&self, bytes: usize) {
         self.turns.next(bytes).await;
+    }
+
+    /// Lets the other tasks of this core run until it has nothing else to do, at most for `limit`.
+    pub(crate) async fn until_idle(&self, limit: Duration) {
+        let began = Instant::now();
+        loop {
+            let before = self.watchdog.polls();
+            // The first has the sockets polled. The second waits for the tasks that they have woken.
+            yield_now().await;
+            yield_now().await;
+            let has_run_alone = self.watchdog.polls().wrapping_sub(before) <= 2;
+            if has_run_alone || began.elapsed() >= limit {
+                return;
+            }
+        }
     }
 
     /// Tells background work that this node serves the clients of other nodes.

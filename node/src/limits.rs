@@ -107,6 +107,8 @@ pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) const VNODE_LOCKS: usize = 1_024;
 /// How long a leader lease lasts. The edits of a leader that has died wait about that long.
 pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(200);
+/// How far the leaders of one lane may be ahead of the other owners with their edits in place.
+pub(crate) const TAIL_BYTES: usize = 4 * 1024 * 1024;
 /// Pipelined repeats of one command on one key that a sole owner runs as one operation. More would not count as small.
 pub(crate) const REPEATED_EDITS: usize = 24;
 /// The bytes of their requests.
@@ -437,6 +439,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The default of `read_patience`.
 pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(50);
+/// After a pause of this length, the other nodes send the clients of this one elsewhere.
+pub(crate) const FREEZE: Duration = Duration::from_millis(1_700);
 
 /// A node's hedges and repairs may be a tenth of its requests and so many more: enough to ask elsewhere for everything that
 /// was in flight to one peer when that falls silent.

@@ -23,7 +23,7 @@ use crate::frontend::{
 use crate::{
     admin::ClusterInfo,
     config::{FailoverConfig, ListenAddresses},
-    cores::{Core, Cores},
+    cores::{Core, Cores, freezes::Freezes},
     frontend::{
         Authorizer, Dispatcher,
         grpc::{CommandService, GrpcFrontend},
@@ -37,7 +37,7 @@ use crate::{
     tls::Tls,
 };
 use accept::{Accepted, Adopter, Branch, Direct, accept};
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, admin::v1::config_server::ConfigServer,
@@ -218,7 +218,8 @@ impl Sockets {
                 .map(|core| Box::new(move |task| drop(core.spawn(task))) as _)
                 .collect(),
         );
-        let mut opening = Opening { security, shutdown, cores: cores.each(), tasks: Vec::new() };
+        let mut opening =
+            Opening { security, shutdown, cores: cores.each(), freezes: &cores.freezes, tasks: Vec::new() };
         #[cfg(not(madsim))]
         let live = resp.live().clone();
         #[cfg(not(madsim))]
@@ -236,7 +237,7 @@ impl Sockets {
         let standalone = self.standalone.map(|listener| (listener, Mode::Standalone));
         for (listener, mode) in [(self.resp, Mode::Cluster)].into_iter().chain(standalone) {
             opening.open(SecuredFrontend::Resp, listener, adopter, |incoming| {
-                let resp = resp.clone();
+                let (resp, freezes) = (resp.clone(), cores.freezes.clone());
                 serve_each(
                     cores.clone(),
                     "resp",
@@ -251,7 +252,10 @@ impl Sockets {
                         keep_alive(socket, resp.live().tcp_keepalive());
                         let local =
                             socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
-                        serve_in(mode, stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
+                        let ends = Ends { peer: peer.to_string(), local };
+                        freezes
+                            .guard(serve_in(mode, stream, ends, resp.clone(), closing))
+                            .map(|it| it.unwrap_or(Ok(())))
                     },
                 )
             });
@@ -368,7 +372,7 @@ impl Sockets {
                     connections,
                 ));
                 opening.open(SecuredFrontend::Memcached, listener, batcher, |incoming| {
-                    let (frontend, live) = (frontend.clone(), live.clone());
+                    let (frontend, live, freezes) = (frontend.clone(), live.clone(), cores.freezes.clone());
                     serve_each(
                         cores.clone(),
                         "memcached",
@@ -376,7 +380,10 @@ impl Sockets {
                         shutdown.clone(),
                         move |(stream, peer), closing| {
                             keep_alive(stream.socket().stream(), live.tcp_keepalive());
-                            memcached::serve_from(peer.to_string().into(), stream, frontend.clone(), closing)
+                            let peer = peer.to_string().into();
+                            freezes
+                                .guard(memcached::serve_from(peer, stream, frontend.clone(), closing))
+                                .map(|it| it.unwrap_or(Ok(())))
                         },
                     )
                 });
@@ -420,7 +427,7 @@ impl Sockets {
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let framed = framed.clone();
                 serve_each(cores.clone(), "peer", incoming, shutdown.clone(), move |(stream, _), _| {
-                    futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
+                    framed.clone().serve_frames(stream).map(Ok)
                 })
             });
             let serving = router.serve_with_shutdown(address, shutdown.clone().cancelled_owned());
@@ -439,6 +446,7 @@ struct Opening<'a> {
     security: &'a Security,
     shutdown: &'a CancellationToken,
     cores: &'a [Core],
+    freezes: &'a Arc<Freezes>,
     /// They end after shutdown, when their connections have.
     tasks: Vec<JoinHandle<()>>,
 }
@@ -465,6 +473,7 @@ impl Opening<'_> {
             listener,
             branches,
             handshakes,
+            self.freezes.clone(),
             self.shutdown.clone(),
         )));
     }
@@ -515,6 +524,19 @@ fn has_files_for(frontend: SecuredFrontend, stream: &TcpStream) -> bool {
 #[cfg(madsim)]
 fn has_files_for(_: SecuredFrontend, _: &TcpStream) -> bool {
     true
+}
+
+/// Closes the connections that wait to be accepted. It asks the system, because the runtime may not have heard of them yet.
+#[cfg(not(madsim))]
+async fn close_backlog(listener: &TcpListener) {
+    let listener = socket2::SockRef::from(listener);
+    (0..=limits::BACKLOG).map_while(|_| listener.accept().ok()).for_each(drop);
+}
+
+#[cfg(madsim)]
+async fn close_backlog(listener: &TcpListener) {
+    while let Ok(Ok(_)) = tokio::time::timeout(std::time::Duration::from_millis(2), listener.accept()).await {
+    }
 }
 
 /// Has the operating system ask after a client that is silent for `time`, as often as Redis does.

@@ -34,3 +34,8 @@ pub(crate) fn trusts_new_owners() -> bool {
 pub(crate) fn leads_without_handover() -> bool {
     active("lead_without_handover")
 }
+
+/// A leader keeps its lease although the other owners have no room for its edits.
+pub(crate) fn leases_when_full() -> bool {
+    active("lease_when_full")
+}

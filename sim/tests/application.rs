@@ -14,6 +14,8 @@ mod latency;
 mod shop;
 #[path = "application/storefront.rs"]
 mod storefront;
+#[path = "application/weak_levels.rs"]
+mod weak_levels;
 
 use shoal_client::{CallOptions, Consistency, Key, Value};
 use shoal_sim::{Simulation, fault::FaultKind};

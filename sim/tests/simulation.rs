@@ -177,6 +177,15 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("lock_in_place", "a_leader_that_is_cut_off", "granted a lock"),
         ("repeat_lost_edit", "under_any_faults_no_edit", "run twice"),
         ("empty_patch", "patches_give_all_owners", "keep different values"),
+        ("keep_deposed_edits", "a_deposed_leader", "panic: sim/tests/application/weak_levels.rs"),
+        ("store_deposed_edits", "a_deposed_leader", "panic: sim/tests/application/weak_levels.rs"),
+        ("level_of_first_command", "a_leader_alone", "below its level"),
+        ("level_of_first_key", "a_leader_alone", "below its level"),
+        ("level_of_declared_keys", "a_leader_alone", "below its level"),
+        ("overlook_other_users", "the_write_of_another_user", "has missed a write"),
+        ("lease_when_full", "does_not_outrun_full_owners", "have not stopped the leader"),
+        ("wait_without_leader", "wait_vouches_only", "vouches for a lost edit"),
+        ("run_abandoned_requests", "a_frozen_node_does_not_run", "abandoned request has run"),
         // The owners disagree, or repair spreads the wrong list. The seed decides which judge objects.
         ("patch_any_base", "under_any_faults_no_edit", "panic: sim/tests/application/edits_at_one.rs"),
     ] {

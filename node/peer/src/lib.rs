@@ -38,7 +38,7 @@ pub use counters::{LinkCounters, LinkCounts};
 pub use handover::in_batches;
 pub use inbound::InboundLinks;
 pub use link::{
-    Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend, Resent, Ticket,
+    Awaited, Connect, ConnectError, Gathered, Landed, Link, LinkParts, PendingWrites, Resend, Resent, Ticket,
 };
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};

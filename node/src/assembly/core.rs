@@ -202,6 +202,7 @@ impl Core {
             Worker::new("rebuild", rebuild.run(shutdown.clone())).with_backlog(local, unready_vnodes),
             Worker::new("handover", handovers.run(shutdown.clone())).with_backlog(cluster, changing_vnodes),
             Worker::new("leadership", leadership.run(shutdown.clone())),
+            Worker::new("sync", coordinator.clone().sync_stuck_tails(shutdown.clone())),
             Worker::new("absences", absences.run(shutdown.clone())),
             Worker::new("anti-entropy", anti_entropy.run(shutdown.clone())),
             Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))

@@ -197,6 +197,7 @@ impl RunningNode {
                 answered.await;
             }
         }
+        self.core.coordinator.await_tails().await;
     }
 
     /// Stops: clients are told where to go, popular keys are handed over, frontends close, requests in progress are answered, stalled clients are cut off, hints
@@ -218,6 +219,9 @@ impl RunningNode {
         if workers > 0 {
             tracing::warn!(workers, "some workers did not stop in time, and are dropped");
         }
+        // The next start could not tell them from confirmed edits.
+        let acceptor = self.core.replicas.local.acceptor();
+        acceptor.vnodes_with_tails().into_iter().for_each(|vnode| acceptor.discard_tail(vnode));
         let _ = self.core.replicas.local.ring.saved().await;
         if let Some(gossip) = self.gossip.take() {
             gossip.shutdown().await;

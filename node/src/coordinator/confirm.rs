@@ -2,12 +2,15 @@
 //!
 //! A write leaves its coordinator, and an edit its leader. So every living member sends each other one a ping, which follows all
 //! that it has sent. A member holds everything if it answers them all, none keeps a hint for it, and it has nothing left to rebuild.
+//!
+//! Only its leader can tell what has become of an edit at ONE. So nothing counts while a leader is silent that this node has used.
 
 use super::{Coordinator, RequestOptions, order_timeout};
+use crate::mutant;
 use futures::{FutureExt as _, future::join_all};
 use shoal_membership::{ClusterView, ring};
-use shoal_peer::message::{ConfirmWrites, Ping};
-use shoal_proto::types::{Keyspace, NodeId, Vnode};
+use shoal_peer::message::{ConfirmWrites, ConfirmWritesSince, PeerError, Ping};
+use shoal_proto::types::{Keyspace, NodeId, UnixMillis, Vnode};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -17,6 +20,19 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Asks the members what they hold of earlier writes.
 pub(crate) struct Confirmation<'a> {
     pub(crate) coordinator: &'a Coordinator,
+    /// What was lost or refused before this time does not matter.
+    pub(crate) since: UnixMillis,
+}
+
+/// What has become of those writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Copies {
+    /// So many owners beside one hold them.
+    Held(usize),
+    /// A leader does not say whether it has passed its edits on.
+    Unknown,
+    /// A leader has died or was deposed, and may have taken edits with it.
+    MaybeLost,
 }
 
 impl Coordinator {
@@ -26,7 +42,7 @@ impl Coordinator {
         if self.now() < self.replicas.local.vnodes.lag.noted().saturating_add(patience) {
             let _ = tokio::time::timeout(
                 patience,
-                Confirmation { coordinator: self }.holders(&self.cluster.view()),
+                Confirmation { coordinator: self, since: UnixMillis::MAX }.holders(&self.cluster.view()),
             )
             .await;
         }
@@ -40,51 +56,97 @@ impl Coordinator {
 impl Confirmation<'_> {
     /// How many owners beside one hold the earlier writes of `keyspace`, in the vnode that has the fewest. It counts again until they are
     /// `wanted`, or all, or `timeout` is over.
-    pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> usize {
+    pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> Copies {
         let deadline = Instant::now() + timeout;
         loop {
             let view = self.coordinator.cluster.view();
-            let Some(table) = view.record().map(|record| record.table()) else { return 0 };
-            let holders = self.holders(&view).await;
+            let Some(table) = view.record().map(|record| record.table()) else { return Copies::Held(0) };
+            let holders = match self.holders(&view).await {
+                Ok(holders) => holders,
+                Err(Copies::Unknown) if Instant::now() + PAUSE <= deadline => {
+                    sleep(PAUSE).await;
+                    continue;
+                }
+                Err(doubt) => return doubt,
+            };
             let count = |vnode| view.owners(vnode).iter().filter(|owner| holders.contains(owner)).count();
             let owners = match view.single_slot(keyspace) {
                 Some(slot) => count(ring::vnode_of_slot(slot, table.vnodes())),
                 None => (0..table.vnodes()).map(Vnode).map(count).min().unwrap_or(0),
             };
             if owners > wanted || owners == table.replicas() || Instant::now() + PAUSE > deadline {
-                return owners.saturating_sub(1);
+                return Copies::Held(owners.saturating_sub(1));
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// The members that hold what any living member has sent.
-    async fn holders(&self, view: &ClusterView) -> Vec<u16> {
-        let timeout = 2 * self.coordinator.confirmation_timeout();
-        let asked =
-            others(view).map(|node| self.coordinator.replicas.peers.ask(node, ConfirmWrites, timeout));
-        let (mut lists, own) = futures::join!(join_all(Vec::from_iter(asked)), self.confirmed());
-        lists.push(Ok(own));
+    /// The members that hold what any living member has sent, or why that proves nothing.
+    async fn holders(&self, view: &ClusterView) -> Result<Vec<u16>, Copies> {
+        let forwarded = &self.coordinator.forwarded;
+        let members =
+            Vec::from_iter((0..view.members().len() as u16).filter(|it| Some(*it) != view.my_index()));
+        let asked = join_all(Vec::from_iter(members.iter().map(|member| self.ask(view, *member))));
+        let (answers, (own, has_discarded)) = futures::join!(asked, self.confirmed());
+        if has_discarded {
+            return Err(Copies::MaybeLost);
+        }
+        for (member, answer) in
+            members.into_iter().zip(&answers).filter(|_| !mutant::active("wait_without_leader"))
+        {
+            let has_led = forwarded.has_any(view, member, self.since);
+            match answer {
+                _ if forwarded.has_orphans(view, member, self.since) => return Err(Copies::MaybeLost),
+                None if has_led && view.member(member).live => return Err(Copies::Unknown),
+                None | Some((_, true)) if has_led => return Err(Copies::MaybeLost),
+                _ => {}
+            }
+        }
         let holds = |member: &u16| {
             let node = &view.member(*member).node_id;
             view.nodes().get(node).is_some_and(|node| node.ready)
-                && lists.iter().flatten().all(|list| list.contains(node))
+                && own.contains(node)
+                && answers.iter().flatten().all(|(list, _)| list.contains(node))
         };
-        view.living().into_iter().filter(holds).collect()
+        Ok(view.living().into_iter().filter(holds).collect())
     }
 
-    /// This node and the members that hold all that it has sent.
-    pub(super) async fn confirmed(&self) -> Vec<NodeId> {
+    /// What `member` has [confirmed](Self::confirmed); `None` if it is dead or silent.
+    async fn ask(&self, view: &ClusterView, member: u16) -> Option<(Vec<NodeId>, bool)> {
+        let (peers, timeout) =
+            (&self.coordinator.replicas.peers, 2 * self.coordinator.confirmation_timeout());
+        let node = &Some(view.member(member)).filter(|it| it.live)?.node_id;
+        match peers.ask(node, ConfirmWritesSince { since: self.since }, timeout).await {
+            Err(PeerError::UnknownCall) => Some((peers.ask(node, ConfirmWrites, timeout).await.ok()?, false)),
+            answer => answer.ok(),
+        }
+    }
+
+    /// The members that hold all that this node has sent, itself included, and whether it has taken edits back.
+    pub(super) async fn confirmed(&self) -> (Vec<NodeId>, bool) {
+        let local = &self.coordinator.replicas.local;
+        let tails = local.acceptor().vnodes_with_tails().into_iter();
+        let tails =
+            Vec::from_iter(tails.filter_map(|vnode| Some((vnode, *local.acceptor().tail(vnode)?.end()))));
         if let Some(answered) = self.coordinator.await_writes() {
             answered.await;
         }
         let (view, timeout) = (self.coordinator.cluster.view(), self.coordinator.confirmation_timeout());
         let asked = others(&view).map(|node| {
-            let answer = self.coordinator.replicas.peers.ask(node, Ping, timeout);
-            answer
-                .map(move |answer| (answer.is_ok() && !self.coordinator.hints.has_any(node)).then_some(node))
+            self.coordinator
+                .replicas
+                .peers
+                .ask(node, Ping, timeout)
+                .map(move |answer| answer.ok().map(|()| node))
         });
-        join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]).cloned().collect()
+        let mut holders =
+            Vec::from_iter(join_all(Vec::from_iter(asked)).await.into_iter().flatten().cloned());
+        let is_ahead = tails
+            .iter()
+            .any(|(vnode, last)| local.acceptor().tail(*vnode).is_some_and(|it| it.start() <= last));
+        holders.retain(|node| !is_ahead && !self.coordinator.hints.has_any(node));
+        holders.extend((!local.vnodes.losses.has_refused(self.since)).then(|| view.me().clone()));
+        (holders, local.vnodes.losses.has_discarded(self.since))
     }
 }
 

@@ -48,8 +48,16 @@ impl Coordinator {
     pub(crate) async fn watch_pauses(self: Arc<Self>, shutdown: CancellationToken) {
         while !shutdown.is_cancelled() {
             self.pauses.tick(Instant::now());
+            self.replicas.peers.cores.freezes.tick(self.has_other_nodes());
             shutdown.run_until_cancelled(sleep(TICK)).await;
         }
+        self.replicas.peers.cores.freezes.tick(false);
+    }
+
+    /// Whether clients could go on without this node.
+    fn has_other_nodes(&self) -> bool {
+        let view = self.cluster.glance();
+        view.members().iter().any(|it| it.node_id != *view.me()) || self.regions().is_some()
     }
 
     /// Whether a request on `key` that has found no quorum in time tries again. Its client has set no timeout.

@@ -1,7 +1,8 @@
 //! Which level a request is served at. `docs/CONSISTENCY.md` states the precedence.
 
 use super::{Coordinator, RequestOptions};
-use crate::metrics::Operation;
+use crate::{metrics::Operation, mutant};
+use shoal_commands::program::Call;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, EditLevels, Key, NamespaceLevels, Program};
 
@@ -42,7 +43,25 @@ impl Coordinator {
     /// Whether `program` needs no quorum.
     #[inline]
     pub(crate) fn is_at_one(&self, program: &Program, options: &RequestOptions) -> bool {
-        is_at_one(&self.cluster.glance(), program, options)
+        self.are_at_one(program.keys.iter().map(|it| (Operation::Atomic, it.key.as_bytes())), options)
+    }
+
+    /// Whether one atomic operation that stands for all these `operations` needs no quorum. Each of them has to be at ONE, and so do
+    /// the edits of its key.
+    #[inline]
+    pub(crate) fn are_at_one<'k>(
+        &self,
+        operations: impl IntoIterator<Item = (Operation, &'k [u8])>,
+        options: &RequestOptions,
+    ) -> bool {
+        let (view, mut operations) = (self.cluster.glance(), operations.into_iter().peekable());
+        let level =
+            |operation, key| options.consistency.unwrap_or_else(|| self.level_by(&view, operation, key));
+        operations.peek().is_some()
+            && operations.all(|(operation, key)| {
+                edits_at_one(&view, key, options)
+                    && (operation == Operation::Atomic || level(operation, key) == Consistency::One)
+            })
     }
 
     /// Whether an edit of `key` needs no quorum.
@@ -106,10 +125,24 @@ pub(super) fn edits_at_one(view: &ClusterView, key: &[u8], options: &RequestOpti
     is_led(view, key, options) && matches!(options.consistency, None | Some(Consistency::One))
 }
 
-/// Whether all keys of `program` are edited at ONE.
+/// Whether the keys that `call` has found by itself are edited at ONE, like its declared ones. Its leader does not know the user.
+/// But if a declared key has no level, ONE is the user's.
 #[inline]
-pub(super) fn is_at_one(view: &ClusterView, program: &Program, options: &RequestOptions) -> bool {
-    !program.keys.is_empty() && program.keys.iter().all(|it| edits_at_one(view, it.key.as_bytes(), options))
+pub(super) fn finds_only_keys_at_one(view: &ClusterView, call: &Call) -> bool {
+    let unnamed = RequestOptions::default();
+    let options = || match of_edits(view, call.keys[0].key.as_bytes(), &unnamed).edit {
+        None => unnamed.editing_at_one(true),
+        Some(_) => unnamed,
+    };
+    call.found_keys().all(|key| edits_at_one(view, key.as_bytes(), &options()))
+        || mutant::active("level_of_declared_keys")
+}
+
+/// Whether any user edits `key` at ONE.
+#[inline]
+pub(super) fn is_led_for_anyone(view: &ClusterView, key: &[u8]) -> bool {
+    view.record().is_some_and(|it| it.settings().may_edit_at_one(key))
+        && !mutant::active("overlook_other_users")
 }
 
 /// Whether a read of `key` at ONE believes the first owner that misses it.

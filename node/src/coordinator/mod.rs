@@ -28,6 +28,7 @@ mod confirm;
 mod cross_slot;
 mod elements;
 mod expire;
+mod forwarded;
 mod hiccups;
 mod hot;
 mod late_owners;
@@ -57,7 +58,7 @@ pub(crate) use admission::{
 };
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use atomic::AtomicRequest;
-pub(crate) use confirm::Confirmation;
+pub(crate) use confirm::{Confirmation, Copies};
 pub(crate) use elements::{Elements, is_dump};
 pub(crate) use expire::Expire;
 pub(crate) use hot::HotSpots;
@@ -124,6 +125,7 @@ pub struct Coordinator {
     samples: Samples,
     edited: EditedSlots,
     stopping_leader: quorum::StoppingLeader,
+    forwarded: forwarded::ForwardedEdits,
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: ThreadCounter,
@@ -187,6 +189,7 @@ impl Coordinator {
             samples,
             edited: EditedSlots::new(),
             stopping_leader: quorum::StoppingLeader::default(),
+            forwarded: forwarded::ForwardedEdits::new(),
             hot,
             queries: ThreadCounter::default(),
             resend: deliveries.clone(),

@@ -8,8 +8,8 @@ use shoal_proto::types::{NodeId, UnixMillis};
 use std::sync::Arc;
 
 impl Coordinates for Coordinator {
-    fn confirm_writes(self: Arc<Self>) -> BoxFuture<'static, Vec<NodeId>> {
-        async move { Confirmation { coordinator: &self }.confirmed().await }.boxed()
+    fn confirm_writes(self: Arc<Self>, since: UnixMillis) -> BoxFuture<'static, (Vec<NodeId>, bool)> {
+        async move { Confirmation { coordinator: &self, since }.confirmed().await }.boxed()
     }
 
     fn keep_pop(self: Arc<Self>, peer: &NodeId, pop: KeepPop) -> bool {
@@ -21,8 +21,10 @@ impl Coordinates for Coordinator {
     }
 
     fn note_stop(&self, peer: &NodeId) {
-        if let Some(member) = self.cluster.view().record().and_then(|record| record.index_of(peer)) {
+        let view = self.cluster.view();
+        if let Some(member) = view.record().and_then(|record| record.index_of(peer)) {
             self.stopping_leader.note(member, self.now());
+            self.forwarded.note_stop(&view, member);
         }
     }
 

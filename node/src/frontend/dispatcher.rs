@@ -469,8 +469,9 @@ impl Dispatcher {
     /// Whether `command` waits for no owner but the leader of its keys, which edits them at ONE.
     #[inline]
     pub(super) fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool {
-        command.key().is_some_and(|key| self.coordinator.edits_at_one(key.as_bytes(), options))
-            && self.level(command, options) == Some(Consistency::One)
+        self.coordinator.are_at_one(command.keys().filter_map(|key| Some((command.operation()?, key))), options)
+// A condition has a default level of its own.
+&& (!matches!(command, Command::ExpireIf(..)) || self.level(command, options) == Some(Consistency::One))
     }
 
     /// Notes that a read begins. A sample of reads shows which keys are hot.

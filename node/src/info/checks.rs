@@ -2,7 +2,7 @@
 //!
 //! `status`, the health routes, the page, the metrics and the log all go by [`usable`].
 
-use crate::{admin::StopRisk, mutant};
+use crate::{admin::StopRisk, limits, mutant, replica::LocalReplica};
 use shoal_membership::{ClusterView, ring::change::meets_every_quorum};
 use shoal_proto::types::{Consistency, Member, Vnode};
 use std::collections::BTreeSet;
@@ -40,6 +40,15 @@ pub(super) fn share_without_quorum(view: &ClusterView, members: &BTreeSet<u16>) 
 fn has_quorum(owners: &[u16], members: &BTreeSet<u16>) -> bool {
     owners.iter().filter(|owner| members.contains(owner)).count()
         >= Consistency::Quorum.required(owners.len())
+}
+
+/// The risk to acknowledged edits that no other owner has stored, although they have had the time.
+pub(super) fn risk_of_edits(local: &LocalReplica) -> Option<StopRisk> {
+    let acceptor = local.acceptor();
+    let tails = acceptor.vnodes_with_tails().into_iter().filter_map(|vnode| acceptor.tail(vnode));
+    let vnodes =
+        tails.filter(|it| local.now().saturating_since(it.start().millis()) > limits::LEADER_LEASE).count();
+    (vnodes > 0).then_some(StopRisk::Alone(vnodes as u32))
 }
 
 /// The risk if every member `stops` of which that is true.

@@ -188,7 +188,8 @@ impl Leadership {
         let vnodes = &self.replicas.local.vnodes;
         view.has_edits_at_one()
             && view.leader(vnode) == view.my_index()
-            && view.owners(vnode).len() > 1
+            // With more owners, an edit that one of them has confirmed could still be missed by a successor.
+&& matches!(view.owners(vnode).len(), 2 | 3)
             && !view.is_changing(vnode)
             && vnodes.trust(vnode) == Trust::Ready
             && !vnodes.is_behind()

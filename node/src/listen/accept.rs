@@ -1,10 +1,11 @@
 //! One way into the node for all frontends: a connection is accepted, moves to a core, shakes hands where the frontend has TLS, and
 //! is handed on.
 
-use super::{Core, handshakes::Handshakes, has_files_for};
-use crate::{limits, metrics::SecuredFrontend, tls::Stream};
+use super::{Core, close_backlog, handshakes::Handshakes, has_files_for};
+use crate::{cores::freezes::Freezes, limits, metrics::SecuredFrontend, tls::Stream};
+
 use shoal_membership::LogGate;
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
@@ -64,14 +65,20 @@ pub(super) async fn accept<A: Adopter>(
     listener: TcpListener,
     mut branches: Vec<Branch<A>>,
     mut handshakes: Option<Handshakes>,
+    freezes: Arc<Freezes>,
     closing: CancellationToken,
 ) {
-    let mut complaints = LogGate::new(limits::LOGGED_AGAIN);
+    let (mut complaints, mut thaw) = (LogGate::new(limits::LOGGED_AGAIN), freezes.next_thaw());
     loop {
         let connection = tokio::select! {
             biased;
             () = closing.cancelled() => return,
             () = branches[0].accepted.closed() => return,
+            () = &mut thaw => {
+                thaw = freezes.next_thaw();
+                close_backlog(&listener).await;
+                continue;
+            }
             connection = listener.accept() => connection,
         };
         let (stream, peer) = match connection {

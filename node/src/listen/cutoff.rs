@@ -1,6 +1,6 @@
-//! Ends the connections of the gRPC port that outlast a stop. The library owns their tasks, so their sockets have to fail.
+//! Ends the connections of the gRPC port that outlast a stop or a freeze. The library owns their tasks, so their sockets have to fail.
 
-use crate::limits;
+use crate::{cores::freezes::Thaw, limits};
 use std::{
     io::{self, IoSlice},
     pin::{Pin, pin},
@@ -14,15 +14,16 @@ use tonic::transport::server::Connected;
 #[derive(Clone, Default)]
 pub(super) struct Cutoff(CancellationToken);
 
-/// A socket that fails after its cutoff, where it would wait.
+/// A socket that fails after its cutoff, where it would wait. After a freeze it yields nothing more.
 pub(super) struct Severable<S> {
     socket: S,
     cutoff: Pin<Box<WaitForCancellationFutureOwned>>,
+    thaw: Thaw,
 }
 
 impl Cutoff {
-    pub(super) fn socket<S>(&self, socket: S) -> Severable<S> {
-        Severable { socket, cutoff: Box::pin(self.0.clone().cancelled_owned()) }
+    pub(super) fn socket<S>(&self, socket: S, thaw: Thaw) -> Severable<S> {
+        Severable { socket, thaw, cutoff: Box::pin(self.0.clone().cancelled_owned()) }
     }
 
     pub(super) fn task<F: Future>(&self, task: F) -> impl Future<Output = Option<F::Output>> + use<F> {
@@ -53,6 +54,9 @@ impl<S: Unpin> Severable<S> {
         call: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         match call(Pin::new(&mut self.socket), context) {
+            _ if Pin::new(&mut self.thaw).poll(context).is_ready() => {
+                Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+            }
             Poll::Pending => {
                 self.cutoff.as_mut().poll(context).map(|()| Err(io::ErrorKind::ConnectionAborted.into()))
             }

@@ -84,7 +84,8 @@ pub(super) fn divert<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
             if let Some(place) = pipelines.admit(limits::GRPC_CLIENTS) {
                 let peer = socket.connect_info().remote_addr().map(|it| it.to_string()).unwrap_or_default();
                 let placed = Placed::new(socket, place).replaying(preface).writing_at_once();
-                tasks.spawn(cutoff.task(cores.watch("grpc", grpc.clone().serve_frames(placed, peer))));
+                let served = cores.freezes.guard(grpc.clone().serve_frames(placed, peer));
+                tasks.spawn(cutoff.task(cores.watch("grpc", served)));
             }
             return ready(None);
         }
@@ -97,7 +98,7 @@ pub(super) fn divert<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
                 tasks.spawn(cutoff.task(cores.watch("peer", serving)));
                 None
             }
-            placed => placed.map(|placed| Ok(cutoff.socket(placed))),
+            placed => placed.map(|placed| Ok(cutoff.socket(placed, cores.freezes.next_thaw()))),
         })
     })
 }

@@ -74,24 +74,26 @@ impl ConfigEditor {
         self.agreement.share_election(record, changed, deadline).await
     }
 
-    /// Fails unless every member knows the levels of edits and misses.
+    /// Fails if a member or a gateway does not know the levels of edits and misses. One that is down holds nothing up: if it returns
+    /// with an older release, it grants no lease.
     async fn check_releases(&self, options: &RequestOptions) -> Result<(), CoordinatorError> {
         let (view, nothing) = (
             self.agreement.cluster.view(),
             Lead { claims: Vec::new(), asked: Tag::FIRST, until: UnixMillis(0) },
         );
-        let nodes = Vec::from_iter(view.members().iter().map(|member| &member.node_id));
+        let living = view.nodes().values().filter(|node| node.live).map(|node| &node.node_id);
+        let nodes =
+            std::collections::BTreeSet::from_iter(view.members().iter().map(|it| &it.node_id).chain(living));
         let asked = nodes
             .iter()
             .map(|node| self.agreement.replicas.ask(node, nothing.clone(), patience(options) / 4));
         for (node, reply) in nodes.iter().zip(join_all(Vec::from_iter(asked)).await) {
-            let why = match reply {
-                Ok(_) => continue,
-                Err(PeerError::UnknownCall) => "runs an older one",
-                Err(PeerError::NoReply) => "does not answer",
-            };
-            let need = "the levels of edits and misses need release 0.1.3 on every member";
-            return Err(CoordinatorError::Invalid(format!("nothing was changed: {need}, and {node} {why}")));
+            if reply == Err(PeerError::UnknownCall) {
+                let need = "the levels of edits and misses need release 0.1.3 on every member and gateway";
+                return Err(CoordinatorError::Invalid(format!(
+                    "nothing was changed: {need}, and {node} runs an older one"
+                )));
+            }
         }
         Ok(())
     }

@@ -211,6 +211,7 @@ impl Rebuild {
                 while !peers.cores.in_background(async { local.store.clear_some(vnode) }).await {}
             }
             self.replicas.local.acceptor().forget_transaction(vnode);
+            self.replicas.local.acceptor().discard_tail(vnode);
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
             self.covered.remove(&vnode);

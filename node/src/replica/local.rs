@@ -529,7 +529,10 @@ impl LocalReplica {
                 sometimes("write came after its time was sealed");
                 return Err(Refusal::Sealed { through });
             }
-            PutOutcome::Full { .. } => return Err(Refusal::Full),
+            PutOutcome::Full { .. } => {
+                self.vnodes.losses.note_refused(now);
+                return Err(Refusal::Full);
+            }
             PutOutcome::TooLarge { bytes, limit } => {
                 return Err(Refusal::Invalid(format!(
                     "entry of {bytes} bytes does not fit this node's shards of {limit} bytes"

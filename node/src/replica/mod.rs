@@ -27,6 +27,7 @@ mod leases;
 pub(crate) mod ledger;
 mod listing;
 mod local;
+mod losses;
 mod outcomes;
 mod paxos;
 mod peers;
@@ -45,14 +46,15 @@ mod starts;
 mod transfer;
 mod vnodes;
 
+pub(crate) use crate::store::Found;
 pub(crate) use batch::{OnFlash, Wanted};
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub use paxos::Promises;
 pub(crate) use paxos::{
-    Authority, Base, COMMITTED_KEY, FenceCheck, LeaderLease, OwnPromise, ReceiptRoom, Term, is_calm,
-    is_large_output, precedes,
+    Authority, Base, COMMITTED_KEY, FenceCheck, LeaderLease, OwnPromise, ReceiptRoom, Term, Unconfirmed,
+    is_calm, is_large_output, precedes,
 };
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};

@@ -173,9 +173,9 @@ impl Peers {
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
 
-    /// Waits until writes have begun to gather on a link.
-    pub(crate) async fn writes_gather(&self) {
-        self.parts.gathered.notified().await;
+    /// Tells when operations have begun to gather on a link.
+    pub(crate) fn gathered(&self) -> &shoal_peer::Gathered {
+        &self.parts.gathered
     }
 
     /// Sends the writes that have gathered.

@@ -74,6 +74,7 @@ impl LocalReplica {
         for ((vnode, hash), fence) in keys.into_iter().take(limits::REFETCH_KEYS) {
             let is_source = admits(&view, vnode, fence) && self.takes_part_in_refetch(&view, vnode);
             let copy = is_source.then(|| self.store.serve_refetch(vnode, hash, clock, now)).flatten();
+            let copy = copy.filter(|(_, held, _)| self.acceptor().is_confirmed(vnode, &held.rank()));
             bytes += copy.as_ref().map_or(0, |(key, held, _)| key.as_bytes().len() + held.value_size());
             if bytes > limits::REFETCH_PAGE_BYTES && !found.is_empty() {
                 break;

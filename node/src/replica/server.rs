@@ -131,8 +131,8 @@ impl ReplicaService {
 
 /// Answers the calls that concern this node's coordinator.
 pub(crate) trait Coordinates: Send + Sync {
-    /// Answers [`message::ConfirmWrites`].
-    fn confirm_writes(self: Arc<Self>) -> BoxFuture<'static, Vec<NodeId>>;
+    /// Answers [`message::ConfirmWritesSince`].
+    fn confirm_writes(self: Arc<Self>, since: UnixMillis) -> BoxFuture<'static, (Vec<NodeId>, bool)>;
 
     /// Answers [`KeepPop`].
     fn keep_pop(self: Arc<Self>, peer: &NodeId, pop: KeepPop) -> bool;
@@ -307,12 +307,18 @@ impl Handler for Parts {
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
-            AnnounceStop, CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, HandOverPopular,
-            KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
+            AnnounceStop, CloseUndoLog, ConfirmWrites, ConfirmWritesSince, Dial, GetEntries, GetStartId,
+            HandOverPopular, KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
-                return Served::Later(coordinator.clone().confirm_writes().map(Reply::ConfirmWrites).boxed());
+                let confirmed = coordinator.clone().confirm_writes(UnixMillis::MAX);
+                return Served::Later(confirmed.map(|(holders, _)| Reply::ConfirmWrites(holders)).boxed());
+            }
+            (ConfirmWritesSince(call), Some(coordinator)) => {
+                return Served::Later(
+                    coordinator.clone().confirm_writes(call.since).map(Reply::ConfirmWritesSince).boxed(),
+                );
             }
             (request @ (OpenUndoLog(_) | ReadUndoLog(_) | CloseUndoLog(_)), Some(coordinator)) => {
                 return coordinator.clone().answer_undo(request);

@@ -31,6 +31,7 @@ pub struct VnodeStates {
     pub(crate) popularity: Popularity,
     pub(super) lanes: Lanes,
     pub(crate) lag: Lag,
+    pub(crate) losses: super::losses::Losses,
     is_stopping: AtomicBool,
 }
 
@@ -45,6 +46,7 @@ impl VnodeStates {
     pub(crate) fn in_lanes(vnodes: u16, lanes: usize) -> Self {
         Self {
             lanes: Lanes::new(lanes),
+            losses: Default::default(),
             lag: Lag::new(vnodes),
             is_stopping: AtomicBool::new(false),
             trust: (0..vnodes).map(|_| AtomicU8::new(Trust::Starting as u8)).collect(),

@@ -10,6 +10,13 @@ impl Store {
         self.layout.policy.spared() != Spared::None
     }
 
+    /// Whether some shard is about to refuse the edits of other leaders.
+    #[doc(hidden)]
+    pub fn is_short_of_reserve(&self) -> bool {
+        self.can_fill_up()
+            && self.shards.iter().map(|it| it.lock()).any(|it| it.overdraft() > it.reserve() / 2)
+    }
+
     /// Whether the leader of a round may add `bytes` to the value of `key`.
     #[doc(hidden)]
     pub fn admits_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {

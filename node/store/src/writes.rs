@@ -1,6 +1,6 @@
 //! Stores or forgets one key.
 
-use crate::{COOLED_AT_ONCE, Holders, Store, body::Body, class, loan::Loan, record, shard::Due};
+use crate::{COOLED_AT_ONCE, Found, Holders, Store, body::Body, class, loan::Loan, record, shard::Due};
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -131,6 +131,29 @@ impl Store {
     pub fn forget(&self, vnode: Vnode, key: &Key, through: Tag) -> bool {
         let place = self.place(vnode, key);
         self.lock_shard(place.hash).forget(place, through)
+    }
+
+    /// Forgets `key` in the same way, and puts back what it held `before`.
+    #[doc(hidden)]
+    pub fn revert(&self, vnode: Vnode, key: &Key, through: Tag, before: &Found, now: UnixMillis) {
+        let (place, holders) = (self.place(vnode, key), Holders::of(Cause::Rebuild));
+        let mut shard = self.lock_shard(place.hash);
+        shard.forget(place, through);
+        match before {
+            Found::Held(entry) => {
+                let entry = entry.clone().as_of(now);
+                // No reader finds the key missing in between, unless the value needs more than its shard can arrange.
+                if entry.value().and_then(Value::long).is_none() {
+                    shard.put(place, (&entry, &Body::of(entry.value())), Cause::Rebuild, holders, now);
+                }
+                drop(shard);
+                if self.take_over(vnode, key, &entry, now).is_err() {
+                    self.put_decided(vnode, key, &entry, now);
+                }
+            }
+            Found::Ghost(version) => shard.put_eviction_record(vnode, place.hash, *version, holders, now),
+            Found::Nothing => {}
+        }
     }
 
     /// Takes over an eviction record of another owner. It removes an older entry, and refuses older puts. It has no

@@ -73,7 +73,7 @@ const NODE: &Edges = &[
             "ring",
         ],
     ),
-    ("shoal_node::cores", &["limits"]),
+    ("shoal_node::cores", &["limits", "mutant"]),
     ("shoal_node::diagnosis", &[]),
     ("shoal_node::failover", &["config", "replica"]),
     (
@@ -89,6 +89,7 @@ const NODE: &Edges = &[
             "lobby",
             "runtime_config",
             "metrics",
+            "mutant",
             "operations",
             "pubsub",
             "quota",

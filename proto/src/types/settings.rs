@@ -33,6 +33,7 @@ pub struct Settings {
     edit_levels: Vec<(EditLevelsOf, EditLevels)>,
     has_edits_at_one: bool,
     has_misses_at_one: bool,
+    has_user_at_one: bool,
 }
 
 /// What holds for all keys that begin alike.
@@ -158,6 +159,9 @@ impl Settings {
         let mut edit_levels = Vec::from_iter(EditLevelsOf::all(&config));
         let has_misses_at_one = edit_levels.iter().any(|(_, it)| it.miss == Some(Consistency::One));
         let has_edits_at_one = edit_levels.iter().any(|(_, it)| it.edit == Some(Consistency::One));
+        let has_user_at_one = edit_levels
+            .iter()
+            .any(|(holder, it)| matches!(holder, EditLevelsOf::User(_)) && it.edit == Some(Consistency::One));
         edit_levels.retain(|(holder, _)| !matches!(holder, EditLevelsOf::User(_)));
         Self {
             single_slots: SingleSlots::of(&config),
@@ -165,6 +169,7 @@ impl Settings {
             edit_levels,
             has_edits_at_one,
             has_misses_at_one,
+            has_user_at_one,
             config,
             ..self
         }
@@ -231,6 +236,15 @@ impl Settings {
             EditLevelsOf::User(_) => false,
         });
         of_key.fold(EditLevels::default(), |wider, (_, levels)| levels.or(wider))
+    }
+
+    /// Whether any user edits `key` at ONE.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn may_edit_at_one(&self, key: &[u8]) -> bool {
+        self.has_edits_at_one
+            && self.edit_levels_of(key).edit.map_or(self.has_user_at_one, |it| it == Consistency::One)
     }
 
     /// Whether any user, database or namespace edits at ONE.

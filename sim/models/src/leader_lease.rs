@@ -1,7 +1,7 @@
 //! Three owners of a list. Owner 0 edits it in place, and owner 1 takes over, by a round or by a claim of its own. Messages come late or
 //! never, and owner 0 may freeze at any time and wake later.
 //!
-//! A value is the set of the edits that it has. Not modelled: receipts, several keys, and changes of members.
+//! A value is the set of the edits that it has. `leader_tail` adds a second key and floors. Not modelled: receipts, and changes of members.
 
 use crate::{
     model::Model,

@@ -20,6 +20,8 @@ mod cut_off;
 pub mod handover;
 #[cfg(test)]
 mod leader_lease;
+#[cfg(test)]
+mod leader_tail;
 pub mod model;
 #[cfg(test)]
 mod recovery;

@@ -71,6 +71,13 @@ impl SimCluster {
         self.0.begin(FaultKind::Restart, &[node], vec![Step::Stop(node)], vec![Step::Start(node)]).await;
     }
 
+    /// Sets the `max_memory` with which a node starts from now on.
+    #[doc(hidden)]
+    #[cfg(madsim)]
+    pub fn set_memory(&self, node: usize, bytes: u64) {
+        self.0.world.cluster.set_memory(node, bytes);
+    }
+
     /// Starts a node that was killed or stopped. It is not ready at once.
     pub async fn start(&self, node: usize) {
         self.0.end(FaultKind::Restart, Some(node)).await;

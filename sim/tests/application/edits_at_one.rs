@@ -193,6 +193,11 @@ fn a_leader_that_is_cut_off_takes_edits_only_for_a_moment_and_grants_no_lock() {
         cluster.partition(&[leader]).await;
         assert!(run.ask(leader, "INCR {a}n").await.is_ok(), "an edit at ONE has waited for another owner");
         assert!(run.ask(leader, "SHOAL.LOCK {a}lock 9000").await.is_err(), "one owner has granted a lock");
+        // An unconfirmed edit would stop it, too. So it begins again without one.
+        cluster.recover().await;
+        sleep(5_000 * MS).await;
+        cluster.partition(&[leader]).await;
+        sleep(300 * MS).await;
         assert!(run.ask(leader, "INCR {a}m").await.is_err(), "a leader edits without its lease");
         Ok(())
     });

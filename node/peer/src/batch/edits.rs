@@ -22,6 +22,9 @@ pub struct Edits {
     pub accept: Accept,
     /// The last edit in place before them that has left a receipt. It tells an owner whether it has missed one.
     pub previous: Option<Tag>,
+    /// The edit just before them, unless another owner had stored it by then. It travels in the place of the fence, where release
+    /// 0.1.3 sends 0 and reads nothing.
+    pub follows: Option<Tag>,
 }
 
 /// [`Edits`] while the leader packs them.
@@ -70,6 +73,14 @@ impl EditsMut {
     }
 }
 
+impl Op<'_> {
+    /// The ballot of an [`Action::Replicate`].
+    #[inline]
+    pub(crate) fn ballot_of_edits(&self) -> Option<Tag> {
+        if let Action::Replicate(body) = self.action { Unread(body).tag()? } else { None }
+    }
+}
+
 impl Ops {
     /// The edits of an [`Action::Replicate`]. They share the memory of the batch.
     #[must_use]
@@ -92,6 +103,7 @@ impl Ops {
         Some(Edits {
             accept: Accept { vnode: op.vnode, ballot, entries, patches, receipts, horizon: None },
             previous,
+            follows: Tag::from_bits(op.fence),
         })
     }
 }

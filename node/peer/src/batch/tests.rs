@@ -119,7 +119,7 @@ fn travels<T: Packed + PartialEq + Debug>(message: T) {
     assert!((0..bytes.len()).all(|len| Source::copy::<T>(&bytes[..len]).is_none()));
 }
 
-fn edits_travel(edits @ Edits { accept, previous }: &Edits) {
+fn edits_travel(edits @ Edits { accept, previous, follows }: &Edits) {
     let (mut message, mut ops) = (EditsMut::new(accept.ballot, *previous), OpsMut::with_capacity(0));
     for (place, (key, entry)) in accept.entries.iter().enumerate() {
         message.push_entry((place > 0).then_some(key), entry);
@@ -128,7 +128,7 @@ fn edits_travel(edits @ Edits { accept, previous }: &Edits) {
     accept.receipts.iter().for_each(|receipt| message.push_receipt(receipt));
     ops.push(&Op {
         vnode: accept.vnode,
-        fence: 0,
+        fence: follows.map_or(0, Tag::to_bits),
         key: accept.entries[0].0.as_bytes(),
         action: message.action(),
     });
@@ -228,7 +228,7 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         horizon: None,
     };
     let prepare = Prepare { vnode, ballot, keys, operations: vec![1, 2], issued: UnixMillis(6) };
-    edits_travel(&Edits { accept: accept.clone(), previous: Some(tag) });
+    edits_travel(&Edits { accept: accept.clone(), previous: Some(tag), follows: Some(Tag::FIRST) });
     let accept = Arc::new(accept);
     for kind in [AcceptKind::Store, AcceptKind::Stage, AcceptKind::Commit] {
         travels(Intent { kind, is_finishing: true });

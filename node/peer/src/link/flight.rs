@@ -5,7 +5,7 @@ use crate::{
     batch::{Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
-use shoal_proto::types::{Key, NodeId, WriteAnswer};
+use shoal_proto::types::{Key, NodeId, Tag, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::{
     sync::{Arc, OnceLock},
@@ -25,6 +25,9 @@ pub trait Resend: Send + Sync {
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
 
+    /// Notes that an owner has stored the edits of `ballot`.
+    fn confirm_edits(&self, vnode: Vnode, ballot: Tag);
+
     /// Follows up edits that `owner` has not stored. It `is_reached` if it has answered.
     fn follow_up_edits(&self, owner: &NodeId, edits: Edits, is_reached: bool);
 }
@@ -35,6 +38,8 @@ pub type Resent = oneshot::Receiver<ReplicaResult>;
 /// The operations of one batch. Dropped before it has landed, it reports a broken stream.
 pub(super) struct Flight {
     pub(super) ops: OpsMut,
+    /// The place, vnode and ballot of each that carries edits in place.
+    pub(super) edits: Vec<(usize, Vnode, Tag)>,
     /// Present once it has a write.
     pub(super) resend: Option<(NodeId, Arc<dyn Resend>)>,
     pub(super) landing: Arc<Landing>,
@@ -66,11 +71,16 @@ pub struct Landed<L> {
 
 impl Flight {
     pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self { ops: OpsMut::with_capacity(bytes), resend: None, landing: Arc::default() }
+        Self { ops: OpsMut::with_capacity(bytes), edits: Vec::new(), resend: None, landing: Arc::default() }
     }
 
     /// Hands on the writes that need more, and wakes each waiting connection once.
     pub(super) fn land(&mut self, outcome: Outcome) {
+        if let Some((_, resend)) = &self.resend {
+            let stored =
+                self.edits.iter().filter(|it| matches!(answer(&outcome, it.0), Ok(Answer::Written(_))));
+            stored.for_each(|&(_, vnode, ballot)| resend.confirm_edits(vnode, ballot));
+        }
         // The operations have left the processor's cache by now, so it reads them only if it must.
         let may_need_more = |place| {
             matches!(

@@ -94,8 +94,17 @@ pub struct LinkParts {
     pub cluster: Arc<Cluster>,
     /// Counts what is sent.
     pub counters: Arc<LinkCounters>,
-    /// Is notified when writes begin to [gather](Link::gather).
-    pub gathered: Arc<Notify>,
+    /// Hears when operations begin to gather.
+    pub gathered: Arc<Gathered>,
+}
+
+/// Is notified when a link has something that nobody waits for.
+#[derive(Default)]
+pub struct Gathered {
+    /// [Writes](Link::gather) that are acknowledged already.
+    pub writes: Notify,
+    /// The edits of a [round](Link::ask_for_round) for an owner that its quorum can spare.
+    pub rounds: Notify,
 }
 
 /// The handle of a link: what is queued and in flight on it.
@@ -107,7 +116,9 @@ pub struct Link {
     /// Somebody waits for what is queued.
     is_due: AtomicBool,
     due: Notify,
-    gathered: Arc<Notify>,
+    /// `gathered` has heard of the writes in the last batch. It changes under the lock of the queue.
+    is_gathering: AtomicBool,
+    gathered: Arc<Gathered>,
     outstanding: Arc<Outstanding>,
     sent: Arc<LinkCounters>,
     up: AtomicBool,
@@ -176,6 +187,7 @@ impl Link {
             queue: Mutex::default(),
             is_due: AtomicBool::new(false),
             due: Notify::new(),
+            is_gathering: AtomicBool::new(false),
             gathered,
             outstanding: Arc::new(Outstanding { writes, ..Outstanding::default() }),
             sent: counters,

@@ -211,7 +211,7 @@ impl Link {
         self.pack(Some(op), timeout, None, |flight, place| {
             ticket = Some(Ticket(flight.landing.clone(), place));
             if may_gather && place == 0 {
-                self.gathered.notify_one();
+                self.gathered.rounds.notify_one();
             }
         })?;
         if !may_gather {
@@ -231,9 +231,10 @@ impl Link {
         timeout: Duration,
         resend: &Arc<dyn Resend>,
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), timeout, Some(resend), |_, place| {
-            if place == 0 {
-                self.gathered.notify_one();
+        self.pack(Some(op), timeout, Some(resend), |_, _| {
+            if !self.is_gathering.load(Relaxed) {
+                self.is_gathering.store(true, Relaxed);
+                self.gathered.writes.notify_one();
             }
         })
     }
@@ -302,6 +303,7 @@ impl Link {
             flight.resend = resend.map(|resend| (self.target.clone(), resend.clone()));
         }
         let place = flight.ops.push(op);
+        flight.edits.extend(op.ballot_of_edits().map(|ballot| (place, op.vnode, ballot)));
         packed(flight, place);
         Ok(())
     }
@@ -312,6 +314,7 @@ impl Link {
             // A full batch need not gather any longer.
             self.make_due();
         }
+        self.is_gathering.store(false, Relaxed);
         let flight = Flight::with_capacity(queue.last_bytes.clamp(USUAL_BYTES, limits::BATCH_BYTES));
         let cargo = Cargo::Batch { flight, opened: Instant::now(), timeout: Duration::ZERO };
         queue.items.push_back(Queued { cargo, slot });

@@ -180,6 +180,8 @@ calls! {
     67 Resign { vnodes: Vec<Vnode>, last: Tag } -> ();
     /// Tells that the caller is about to stop, so that it is sent only edits that can be repeated.
     68 AnnounceStop -> ();
+    /// As `ConfirmWrites`, without the node if it has had no room for a write `since` then. Also whether it has taken edits back.
+    69 ConfirmWritesSince { since: UnixMillis } -> (Vec<NodeId>, bool);
 
     /// Asks the member to dial `node`. The reply says whether it has no objection, and else its last error if there is one yet.
     80 Dial { node: NodeId } -> (bool, Option<String>);

@@ -22,9 +22,14 @@ impl Coordinator {
     /// The level of `program` if it may write, and that level needs more than a quorum.
     #[inline]
     pub(crate) fn beyond_quorum(&self, program: &Program, options: &RequestOptions) -> Option<Consistency> {
-        let (view, key) = (self.cluster.glance(), program.keys.first()?.key.as_bytes());
-        let level = options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key));
+        let view = self.cluster.glance();
         let replicas = view.record()?.table().replicas();
+        let level_of = |key| options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key));
+        let level = program
+            .keys
+            .iter()
+            .map(|it| level_of(it.key.as_bytes()))
+            .max_by_key(|it| it.required(replicas))?;
         (level.required(replicas) > Consistency::Quorum.required(replicas)
             && !program::is_read_only(program)
             && !self.is_at_one(program, options))

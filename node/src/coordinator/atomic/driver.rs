@@ -14,6 +14,7 @@ use super::{
     queue::{Batch, Names, Waiting},
     room::Room,
     round::{Decided, Failure, Message, Round, Step, setback},
+    sync,
     unpublished::Unpublished,
 };
 use crate::{
@@ -408,7 +409,8 @@ impl Driver {
         self.read_clocks();
         let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
         while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
-            let heads = next.iter().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes()));
+            let heads =
+                next.iter().filter_map(|batch| Some((batch.vnode, first_key(&batch.waiting)?.as_bytes())));
             self.leader.replicas.local.acceptor().prefetch_rounds(heads);
             batches
                 .by_ref()
@@ -428,17 +430,20 @@ impl Driver {
         }
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
-        let (mut round, deadline, evidence) =
-            match self.promise_here(&batch, names, view, may_guess, now, &mut loads) {
-                Ok(promised) => promised,
-                Err(_) if !loads.is_complete() => return self.load(batch, loads, may_guess),
-                Err(why) => {
-                    return self.ended.push((
-                        Operations { batch, count },
-                        Err(smallvec![Decision::Failed { why, maybe: false }; count]),
-                    ));
-                }
-            };
+        let promised = match self.keys_to_sync(&mut batch) {
+            Some(keys) => self.promise_sync(&batch, keys, view, now, &mut loads),
+            None => self.promise_here(&batch, names, view, may_guess, now, &mut loads),
+        };
+        let (mut round, deadline, evidence) = match promised {
+            Ok(promised) => promised,
+            Err(_) if !loads.is_complete() => return self.load(batch, loads, may_guess),
+            Err(why) => {
+                return self.ended.push((
+                    Operations { batch, count },
+                    Err(smallvec![Decision::Failed { why, maybe: false }; count]),
+                ));
+            }
+        };
         let operations = Operations { batch, count };
         evidence
             .into_iter()
@@ -490,6 +495,53 @@ impl Driver {
             leader.replicas.local.store.load(&mut loads).await;
             leader.tell(batch.vnode, News::Loaded { batch, loads, may_guess });
         });
+    }
+
+    /// Makes the round of `batch` a sync if its vnode needs one, and returns the keys of that.
+    #[inline]
+    fn keys_to_sync(&self, batch: &mut Batch) -> Option<SmallVec<[Key; 1]>> {
+        let (acceptor, vnode) = (self.leader.replicas.local.acceptor(), batch.vnode);
+        batch.sync = acceptor.needs_sync(vnode).then(|| self.leader.lane(vnode).locks.queue(vnode));
+        batch.sync.as_ref().map(|_| acceptor.take_keys_to_sync(vnode, self.now.millis).into_iter().collect())
+    }
+
+    /// As [`Self::promise_here`], for a sync. The operations of `batch` fail with it, or else wait for the next round.
+    fn promise_sync(
+        &mut self,
+        batch: &Batch,
+        keys: SmallVec<[Key; 1]>,
+        view: &Arc<ClusterView>,
+        now: Duration,
+        loads: &mut Loads,
+    ) -> Result<(Round, Instant, Option<Evidence>), Setback> {
+        let deadline =
+            batch.waiting.iter().map(|it| it.deadline).max().unwrap_or(self.now.instant + sync::TIMEOUT);
+        let terms = self.terms(batch, &[], view, now, deadline).ok_or(Setback::Unavailable)?;
+        let (acceptor, Terms { vnode, ballot, me, .. }) = (self.leader.replicas.local.acceptor(), &terms);
+        let mut prepare = Prepare {
+            vnode: *vnode,
+            ballot: *ballot,
+            keys: keys.iter().map(|key| (key.clone(), None)).collect(),
+            // Without any it would be an inquiry.
+            operations: vec![0],
+            // Owners tell of the rivals since then.
+            issued: acceptor.tail(*vnode).map_or(self.now.millis, |it| it.end().millis()),
+        };
+        let own = acceptor.prepare(FenceCheck::Hash(fence(view, *vnode)), &prepare, self.now.millis, loads);
+        let own = own.inspect_err(|refusal| self.learn(view, *vnode, refusal)).map_err(|it| setback(&it))?;
+        note_versions(&mut prepare, &own);
+        let evidence = Evidence {
+            ballot: *ballot,
+            keys,
+            goal: terms.goal.clone(),
+            promises: smallvec![(*me, own)],
+            writers: SmallVec::new(),
+            has_regions: self.leader.regions.get().is_some(),
+            owners: terms.goal.targets.len(),
+            may_have_evicted: false,
+            must_hold: None,
+        };
+        Ok((Round::new(terms, prepare, evidence, Vec::new(), now), deadline, None))
     }
 
     /// Draws a ballot, and gets this owner's promise for it. A guess comes with the evidence that its operations run on.
@@ -584,13 +636,15 @@ impl Driver {
                 origins.push(origin);
             }
         }
-        let issued = waiting.iter().map(|it| it.operation.number.issued).max()?;
+        let issued = waiting.iter().map(|it| it.operation.number.issued).max().unwrap_or_default();
         let (links, now) = (self.leader.replicas.peers.links_of(view), self.began + now);
         let late = LateOwners::new(&links, batch.vnode, self.leader.hedge_after);
         let mut slow = Owners::from_slice(&goal.targets);
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
         let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
-        let asks_all = view.has_edits_at_one() && !has_lease() && !mutant::leads_without_handover();
+        let asks_all = (view.has_edits_at_one() || batch.sync.is_some())
+            && !has_lease()
+            && !mutant::leads_without_handover();
         if asks_all {
             // If every round waited for an owner that has stalled, two leaders would keep outbidding each other.
             let has_stalled = |it: &&u16| {
@@ -609,7 +663,8 @@ impl Driver {
             goal,
             me,
             origins,
-            is_single_slot: view.single_slot(Keyspace::of(first_key(waiting).as_bytes())).is_some(),
+            is_single_slot: first_key(waiting)
+                .is_some_and(|key| view.single_slot(Keyspace::of(key.as_bytes())).is_some()),
             hedge_after: self.leader.hedge_after,
             deadline: deadline.saturating_duration_since(self.began),
         })
@@ -650,6 +705,9 @@ impl Driver {
         now: Duration,
     ) {
         let (vnode, operations) = (batch.vnode, batch.operations(*count));
+        if batch.sync.is_some() {
+            return round.propose(Some(self.leader.propose_sync(vnode, &evidence, self.now.millis)), now);
+        }
         // A log that opens after a guess has begun lies after that guess.
         if self.leader.undo_logs.cover(vnode) && !round.is_guess() {
             let may_write = operations.clone().any(|it| !is_read_only(&it.program));
@@ -727,6 +785,7 @@ impl Driver {
                 bus.decided(&program, origin.as_ref(), &decision);
                 done.call(Ok(ReplicaAnswer::Decision(decision)));
             }
+            batch.sync = None;
             self.answered.push(batch);
         }
         if rounds > 0 {
@@ -753,9 +812,9 @@ fn note_versions(prepare: &mut Prepare, own: &Promise) {
     }
 }
 
-/// A leader queues only operations with keys, and a round has an operation.
-fn first_key(waiting: &[Waiting]) -> &Key {
-    &waiting[0].operation.program.keys[0].key
+/// A leader queues only operations with keys.
+fn first_key(waiting: &[Waiting]) -> Option<&Key> {
+    waiting.first().map(|it| &it.operation.program.keys[0].key)
 }
 
 /// The last flush that covers `key`.

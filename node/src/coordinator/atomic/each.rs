@@ -8,7 +8,7 @@ use super::{
     vnode_of,
 };
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, RequestOptions, levels},
+    coordinator::{Coordinator, CoordinatorError, RequestOptions},
     limits,
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
@@ -97,7 +97,7 @@ impl Coordinator {
                 began,
                 deadline: began + timeout,
                 may_outlast: options.timeout.is_none(),
-                is_at_one: levels::is_at_one(&view, program, options),
+                is_at_one: self.is_at_one(program, options),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
             first_vnode.get_or_insert(vnode);

@@ -268,6 +268,25 @@ impl Evidence {
         outputs.any(is_large_output)
     }
 
+    /// The ballots of the edits that other owners than the leader hold.
+    pub(super) fn edits_of_others(&self) -> impl Iterator<Item = Tag> {
+        let copies = self.promises[1..].iter().flat_map(|(_, promise)| promise.copies.iter().flatten());
+        copies.filter_map(|copy| copy.version.local_ballot())
+    }
+
+    /// Whether a quorum without the leader may have served another one since `ballot`. After a restart, only its horizon tells.
+    pub(super) fn may_have_successor(&self, ballot: Tag) -> bool {
+        self.owners > 2
+            && self.promises[1..].iter().all(|(_, it)| it.rival.max(it.horizon) > Some(ballot) || !it.votes)
+    }
+
+    /// Whether all promises have the newest version of the key at `place`, with its value.
+    pub(super) fn is_unanimous(&self, place: usize) -> bool {
+        let holders =
+            self.copies(place).filter(|it| !it.is_evicted && Some(it.version) == self.newest(place));
+        holders.count() == self.promises.len()
+    }
+
     /// The ballot of the base at `place`, if that is an edit.
     pub(super) fn base_ballot(&self, place: usize) -> Option<Tag> {
         self.newest(place)?.ballot()

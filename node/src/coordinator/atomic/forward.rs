@@ -110,7 +110,7 @@ impl Forwarding<'_> {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
             let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
             let (to_leader, until) = (links.to(*leader)?, self.until(self.began, has_successor));
-            to_leader.submit(view, self.request(view, vnode, reply.expect(place, until)));
+            to_leader.submit(view, self.request(view, (vnode, *leader), reply.expect(place, until)));
         }
         Some(*leader)
     }
@@ -196,8 +196,11 @@ impl Forwarding<'_> {
         if view.my_index() == Some(leader) {
             self.lead_here(reply.expect(0, self.deadline));
         } else {
-            let request =
-                self.request(view, vnode, reply.expect(0, self.until(Instant::now(), has_successor)));
+            let request = self.request(
+                view,
+                (vnode, leader),
+                reply.expect(0, self.until(Instant::now(), has_successor)),
+            );
             self.coordinator.replicas.submit(view, leader, request);
         }
         self.coordinator.leader.lane(vnode).replies.watch(&reply);
@@ -217,15 +220,20 @@ impl Forwarding<'_> {
     }
 
     /// The request for another node that leads.
-    fn request(&self, view: &ClusterView, vnode: Vnode, done: Done) -> ReplicaRequest {
+    fn request(&self, view: &ClusterView, (vnode, leader): (Vnode, u16), done: Done) -> ReplicaRequest {
         // The answer comes before this node has the result. That of a repeat may, if it is taken from a receipt.
         if self.is_at_one || (self.number.is_repeat && view.has_edits_at_one()) {
             self.coordinator.replicas.local.vnodes.lag.suspect(vnode, self.coordinator.now());
         }
 
+        // This node's reads would not ask a leader that is not ready, so they need a round to see the edit.
+        let is_at_one = self.is_at_one && view.is_ready(leader);
+        if is_at_one {
+            self.coordinator.note_forwarded(view, leader, self.coordinator.now());
+        }
         let op = ReplicaOp::Perform(self.program.clone(), self.number);
         ReplicaRequest {
-            stamp: self.is_at_one.then(|| view.stamp(vnode)).flatten(),
+            stamp: is_at_one.then(|| view.stamp(vnode)).flatten(),
             op,
             deadline: self.deadline,
             done,

@@ -16,9 +16,13 @@ use super::{
     share_slot,
 };
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, Expiry, ExpiryCondition, RequestOptions, regions::writer},
-    limits, mutant,
-    replica::{Authority, Base, COMMITTED_KEY},
+    coordinator::{
+        Coordinator, CoordinatorError, Expiry, ExpiryCondition, RequestOptions, levels, regions::writer,
+    },
+    limits,
+    metrics::Operation,
+    mutant,
+    replica::{Authority, Base, COMMITTED_KEY, Found},
 };
 use shoal_commands::{Workspace, expiry, program::Call};
 use shoal_membership::{ClusterView, hooks::sometimes};
@@ -100,7 +104,7 @@ impl Coordinator {
             view.leader(*vnode) == view.my_index() && acceptor.holds_edit(*vnode, key, now)
         })?;
         let program = Arc::new(expiry::program(key.clone().into(), expiry, condition));
-        self.try_perform(&program, None, self.is_at_one(&program, options), now)
+        self.try_perform(&program, None, self.are_at_one([(Operation::Expire, key.as_bytes())], options), now)
     }
 }
 
@@ -189,6 +193,7 @@ impl Leader {
         read: Bases,
         now: UnixMillis,
     ) -> Option<Decision> {
+        (authority.0.term.is_none() || levels::finds_only_keys_at_one(view, edit.call)).then_some(())?;
         let decision = self.decide_alone(view, authority, edit, read, now)?;
         sometimes("edit in place");
         // It counts as a round of one operation.
@@ -212,22 +217,21 @@ impl Leader {
         let (local, vnode, has_others) = (&self.replicas.local, authority.vnode, authority.term.is_some());
         let ballot = EditBallot { tag, floor: authority.floor };
         let (mut tags, mut hidden, mut is_whole) = (SmallVec::<[Option<Tag>; 1]>::new(), None, true);
-        let (mut bases, mut lacks_key) = (SmallVec::<[Option<Entry>; 1]>::new(), false);
+        let (mut bases, mut lacks_key) = (SmallVec::<[Found; 1]>::new(), false);
         let mut workspace = Workspace::new(&call.keys, now, ballot.tag, |named| {
             let base = match read.pop_front_if(|(key, _)| *key == named.key) {
                 Some((_, base)) => Some(base),
                 None => local.acceptor().base(view, vnode, &named.key, now),
             };
             is_whole &= base.is_some();
-            let Base { entry, flushed, is_held } = base.unwrap_or_default();
+            let base = base.unwrap_or_default();
+            bases.extend(has_others.then(|| base.found()));
+            let Base { entry, flushed, is_held } = base;
             tags.push(entry.as_ref().map(|entry| entry.rank().tag));
             hidden = hidden.max(flushed);
             if has_others {
                 is_whole &= !entry.as_ref().is_some_and(|entry| authority.doubts(entry));
                 lacks_key |= !is_held;
-                bases.push(
-                    entry.as_ref().filter(|it| it.value_size() > limits::UNPATCHED_IN_PLACE_BYTES).cloned(),
-                );
             }
             entry.map(cell).unwrap_or_default()
         });
@@ -253,7 +257,7 @@ impl Leader {
         for (place, item) in workspace.take_changes() {
             let key = &call.keys[place].key;
             edits.push((key.clone(), edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()))));
-            replaced.push(bases.get(place).and_then(Option::as_ref));
+            replaced.extend(bases.get_mut(place).map(|base| std::mem::replace(base, Found::Nothing)));
         }
         let links = (has_others && !edits.is_empty()).then(|| self.replicas.peers.links_of(view));
         let message = match &links {
@@ -262,13 +266,14 @@ impl Leader {
             }
             None => None,
         };
-        if let Err(failed) = local.acceptor().accept_alone(view, authority, ballot, &edits, receipt, now)? {
+        if let Err(failed) =
+            local.acceptor().accept_alone(view, authority, ballot, (&edits, replaced), receipt, now)?
+        {
             return Some(failed);
         }
         if let Some((links, message)) = links.zip(message) {
-            self.replicate(&links, (vnode, ballot.tag), &message, &edits);
-        }
-        if let Some(regions) = self.regions.get() {
+            self.replicate(&links, (authority, ballot.tag), &message, &edits);
+        } else if let Some(regions) = self.regions.get() {
             edits.iter().for_each(|(key, entry)| regions.copy(key, entry));
         }
         self.bus.publish_effects(&workspace.effects.list);

@@ -157,12 +157,7 @@ impl Leads for Leader {
             return waiting.refuse(Refusal::Overloaded);
         }
         inbox.queue.push(vnode, waiting);
-        let has_driver = mem::replace(&mut inbox.has_driver, true);
-        wake(inbox);
-        if let Some(leader) = (!has_driver).then(|| self.itself.upgrade()).flatten() {
-            let number = self.replicas.local.lanes().of(vnode);
-            self.replicas.peers.cores.spawn_shared(number, "lane", Driver::new(leader, number).run());
-        }
+        self.drive(vnode, inbox);
     }
 }
 
@@ -214,6 +209,23 @@ impl Leader {
         view.has_edits_at_one()
             && view.my_index().is_some_and(|me| !view.is_ready(me))
             && view.co_owners(vnode).any(|it| may_be_ready(it) && self.replicas.can_ask(&view, it))
+    }
+
+    /// Begins a [sync](super::sync) of `vnode`, unless it has a round.
+    pub(super) fn sync(&self, vnode: Vnode) {
+        let mut inbox = self.lane(vnode).inbox.lock();
+        inbox.queue.make_due(vnode);
+        self.drive(vnode, inbox);
+    }
+
+    /// Wakes or starts the driver of `vnode`.
+    fn drive(&self, vnode: Vnode, mut inbox: MutexGuard<'_, Inbox>) {
+        let has_driver = mem::replace(&mut inbox.has_driver, true);
+        wake(inbox);
+        if let Some(leader) = (!has_driver).then(|| self.itself.upgrade()).flatten() {
+            let number = self.replicas.local.lanes().of(vnode);
+            self.replicas.peers.cores.spawn_shared(number, "lane", Driver::new(leader, number).run());
+        }
     }
 
     /// Gives the driver of `vnode` news that it waits for.

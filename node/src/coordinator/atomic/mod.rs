@@ -4,7 +4,7 @@
 //! any node:            each -> forward: to the leader, again until there is an answer
 //! first living owner:  leader -> its lane -> queue -> discovery -> driver -> flight -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
-//! at ONE, or alone:    in_place: read -> run -> store, on the caller's task -> replication: to the other owners
+//! at ONE, or alone:    in_place: read -> run -> store, on the caller's task -> replication: to the other owners; else sync
 //! ```
 //!
 //! # Special cases
@@ -63,6 +63,7 @@ mod room;
 mod round;
 #[cfg(test)]
 mod round_tests;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod undo_log;

@@ -52,6 +52,8 @@ pub(super) struct Batch {
     pub(super) vnode: Vnode,
     pub(super) waiting: Vec<Waiting>,
     pub(super) lagging: Owners,
+    /// Its round is a [sync](super::sync). That keeps edits in place out, also if no operation waits.
+    pub(super) sync: Option<Queued>,
     /// Of the operations that it has answered.
     freed: usize,
 }
@@ -82,7 +84,12 @@ impl Queue {
         let line = self.line(vnode);
         line.waiting.reserve_exact(line.waiting.is_empty().into());
         line.waiting.push(waiting);
-        if !mem::replace(&mut line.is_busy, true) {
+        self.make_due(vnode);
+    }
+
+    /// Gives `vnode` a batch even without operations, unless it has one out.
+    pub(super) fn make_due(&mut self, vnode: Vnode) {
+        if !mem::replace(&mut self.line(vnode).is_busy, true) {
             self.due.push(vnode);
         }
     }
@@ -96,7 +103,7 @@ impl Queue {
     pub(super) fn take(&mut self, batches: &mut Vec<Batch>) {
         batches.extend(self.due.drain(..).map(|vnode| {
             let Line { waiting, lagging, .. } = &mut self.lines[usize::from(vnode.0)];
-            Batch { vnode, waiting: mem::take(waiting), lagging: mem::take(lagging), freed: 0 }
+            Batch { vnode, waiting: mem::take(waiting), lagging: mem::take(lagging), sync: None, freed: 0 }
         }));
     }
 

@@ -3,38 +3,28 @@
 //! | An owner that | Gets |
 //! |---|---|
 //! | holds the base | a patch, where that is shorter and the base is not tiny |
-//! | lacks the base | the present value, once, in line with the patches that follow |
-//! | lacks that of a long value | a hint. The key's next edit also takes a round that waits for it: a hint alone is always too old. |
-//! | is out of reach | one hint for each key |
+//! | refuses an edit | the present value, in a [sync](super::sync). On a busy key a hint alone is always too old. |
+//! | is out of reach | one hint for each key, once another owner has confirmed the edit |
 
 use super::{Leader, patches::Patches};
 use crate::{
     limits, mutant,
-    replica::{Authority, Links},
+    replica::{Authority, Found, Links, Unconfirmed},
     runtime_config::RuntimeConfig,
 };
-use parking_lot::Mutex;
-use shoal_membership::ClusterView;
+
 use shoal_peer::{
     Resend,
     batch::{EditsMut, Op},
 };
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, NodeId, Receipt, Tag, Value, Vnode};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock},
-};
-
-/// Keys of which a leader remembers that it has sent them again. Beyond that, it may do so twice.
-const RESENT_KEYS: usize = 4_096;
+use std::sync::{Arc, OnceLock};
 
 /// What a leader needs to send its edits.
 #[derive(Default)]
 pub(in crate::coordinator) struct Replication {
     /// What follows up the batches of links, and what tells their timeout.
     parts: OnceLock<(Arc<dyn Resend>, Arc<RuntimeConfig>)>,
-    /// By owner and hash of the key: the ballot of the last message with the present value. No lock is taken under it.
-    resent: Mutex<BTreeMap<(u16, u64), Tag>>,
 }
 
 impl Replication {
@@ -42,28 +32,13 @@ impl Replication {
         self.parts.get_or_init(|| (resend, live));
     }
 
-    /// Adds `message` to the next batch for `owner`. False if that is out of reach.
+    /// Adds `op` to the next batch for `owner`. False if that is out of reach.
     #[inline]
-    fn gather(&self, links: &Links, owner: u16, (vnode, key): (Vnode, &Key), message: &EditsMut) -> bool {
-        let op = Op { vnode, fence: 0, key: key.as_bytes(), action: message.action() };
+    fn gather(&self, links: &Links, owner: u16, op: &Op<'_>) -> bool {
         let way = links.to(owner).zip(self.parts.get());
         way.is_some_and(|(links, (resend, live))| {
-            links.of(vnode).gather(&op, live.request_timeout(), resend).is_ok()
+            links.of(op.vnode).gather(op, live.request_timeout(), resend).is_ok()
         })
-    }
-
-    /// The ballot under which `owner` was last sent the values of all these `keys`.
-    fn resent(&self, owner: u16, keys: &[&Key]) -> Option<Tag> {
-        let resent = self.resent.lock();
-        keys.iter().map(|key| resent.get(&(owner, Receipt::hash(key))).copied()).min()?
-    }
-
-    fn note_resent(&self, owner: u16, keys: &[&Key], ballot: Tag) {
-        let mut resent = self.resent.lock();
-        if resent.len() >= RESENT_KEYS {
-            resent.clear();
-        }
-        resent.extend(keys.iter().map(|key| ((owner, Receipt::hash(key)), ballot)));
     }
 }
 
@@ -72,7 +47,7 @@ impl Leader {
     pub(super) fn pack_edits(
         links: &Links,
         (Authority { vnode, previous, .. }, ballot): (Authority, EditBallot),
-        (edits, bases): (&[(Key, Entry)], &[Option<&Entry>]),
+        (edits, bases): (&[(Key, Entry)], &[Found]),
         receipt: Option<&Receipt>,
     ) -> Option<EditsMut> {
         links
@@ -85,7 +60,11 @@ impl Leader {
             (EditsMut::new(ballot, previous), Patches::new(std::iter::empty(), || true));
         let mut room = limits::BULK_BYTES.checked_sub(receipt.map_or(0, Receipt::bytes))?;
         for (place, (key, edit)) in edits.iter().enumerate() {
-            match patcher.of(key, bases.get(place).copied().flatten(), edit) {
+            let base = match &bases[place] {
+                Found::Held(base) if base.value_size() > limits::UNPATCHED_IN_PLACE_BYTES => Some(base),
+                _ => None,
+            };
+            match patcher.of(key, base, edit) {
                 Some(mut patch) if patch.bytes() < edit.value_size() => {
                     room = room.checked_sub(patch.bytes())?;
                     if mutant::active("empty_patch") {
@@ -108,75 +87,77 @@ impl Leader {
     pub(super) fn replicate(
         &self,
         links: &Links,
-        (vnode, ballot): (Vnode, Tag),
+        (Authority { vnode, follows, .. }, ballot): (Authority, Tag),
         message: &EditsMut,
         edits: &[(Key, Entry)],
     ) {
         self.replicas.local.vnodes.lag.advance(vnode, ballot);
-        let view = links.view();
-        for owner in view.co_owners(vnode) {
-            if !self.replication.gather(links, owner, (vnode, &edits[0].0), message) {
-                self.leave_hints(&view.member(owner).node_id, edits);
+        let (fence, key) = (follows.map_or(0, Tag::to_bits), edits[0].0.as_bytes());
+        for owner in links.view().co_owners(vnode) {
+            if !self.replication.gather(links, owner, &Op { vnode, fence, key, action: message.action() }) {
+                self.leave_hints(
+                    &links.view().member(owner).node_id,
+                    (vnode, ballot),
+                    edits.iter().map(|(key, _)| key),
+                );
             }
+        }
+    }
+
+    /// Notes that another owner has stored the edits of `ballot`. While the owners change, that makes no quorum.
+    #[inline]
+    pub(in crate::coordinator) fn note_stored(&self, vnode: Vnode, ballot: Tag) {
+        if self.replicas.local.cluster.glance().is_changing(vnode) {
+            self.sync(vnode);
+        } else {
+            self.confirm(vnode, ballot);
+        }
+    }
+
+    /// Lets the edits up to `through` spread, now that every successor will find them.
+    pub(super) fn confirm(&self, vnode: Vnode, through: Tag) {
+        for Unconfirmed { key, edit, missed_by, .. } in
+            &self.replicas.local.acceptor().take_tail(vnode, through)
+        {
+            self.regions.get().iter().for_each(|regions| regions.copy(key, edit));
+            missed_by.iter().for_each(|node| _ = self.hints.store(node, key, edit));
         }
     }
 
     /// Brings an owner up that has not stored the edits of `missed`. It `is_reached` if it has answered.
     pub(in crate::coordinator) fn follow_up(&self, node: &NodeId, missed: &Accept, is_reached: bool) {
         let (local, vnode) = (&self.replicas.local, missed.vnode);
-        let (view, now) = (local.cluster.view(), local.now());
-        let Some(owner) = view.record().and_then(|record| record.index_of(node)) else { return };
-        let keys = Vec::from_iter(
-            missed.entries.iter().map(|it| &it.0).chain(missed.patches.iter().map(|it| &it.key)),
-        );
-        let resent = self.replication.resent(owner, &keys);
-        if resent > Some(missed.ballot.tag) {
+        let keys = missed.entries.iter().map(|it| &it.0).chain(missed.patches.iter().map(|it| &it.key));
+        self.leave_hints(node, (vnode, missed.ballot.tag), keys.clone());
+        if is_reached
+            && local.acceptor().term(vnode, local.now()).is_some()
+            && let Some(owner) = local.cluster.view().record().and_then(|record| record.index_of(node))
+        {
+            self.lane(vnode).inbox.lock().queue.note_lagging(vnode, owner);
+            keys.for_each(|key| local.acceptor().note_refused_edit(vnode, key));
+            self.sync(vnode);
+        }
+    }
+
+    /// Leaves hints of the `keys` that were edited under `ballot`, as soon as that is confirmed.
+    fn leave_hints<'a>(
+        &self,
+        node: &NodeId,
+        (vnode, ballot): (Vnode, Tag),
+        keys: impl Iterator<Item = &'a Key>,
+    ) {
+        let (local, acceptor) = (&self.replicas.local, self.replicas.local.acceptor());
+        if acceptor.note_missed(vnode, ballot, node) {
             return;
         }
-        let locked = self.lane(vnode).locks.lock_idle(vnode);
-        let held = keys.iter().filter_map(|key| Some(((*key).clone(), local.store.peek(vnode, key, now)?)));
-        // A plain write that has replaced an edit reaches the owner by itself.
-        let edits = Vec::from_iter(held.filter(|(_, entry)| entry.rank().local_ballot().is_some()));
-        let last = edits.iter().filter_map(|(_, entry)| entry.rank().ballot()).max();
-        let Some(last) = last.max(local.vnodes.lag.last(vnode)).filter(|_| !edits.is_empty()) else { return };
-        let is_first_miss = is_reached && resent != Some(missed.ballot.tag);
-        if is_first_miss
-            && locked.is_some()
-            && let Some(ballot) = self.send_again(&view, owner, vnode, &edits)
-        {
-            return self.replication.note_resent(owner, &keys, ballot);
+        for key in keys {
+            let held =
+                local.store.peek(vnode, key, local.now()).and_then(|it| acceptor.confirmed(vnode, key, it));
+            // A plain write that has replaced an edit reaches the owner by itself.
+            if let Some(edit) = held.filter(|it| it.rank().local_ballot().is_some()) {
+                self.hints.store(node, key, &edit);
+            }
         }
-        drop(locked);
-        self.leave_hints(node, &edits);
-        if is_reached && !missed.patches.is_empty() {
-            self.lane(vnode).inbox.lock().queue.note_lagging(vnode, owner);
-            local.acceptor().doubt_edits(vnode, last);
-        }
-    }
-
-    /// Sends whole `edits` to one owner, if this node still leads and they are decided. Returns the ballot of the message.
-    fn send_again(
-        &self,
-        view: &Arc<ClusterView>,
-        owner: u16,
-        vnode: Vnode,
-        edits: &[(Key, Entry)],
-    ) -> Option<Tag> {
-        let tag = self.next_tag(view, self.replicas.local.now())?;
-        let authority = self.replicas.local.acceptor().authority(view, vnode, true, tag.millis())?;
-        edits.iter().all(|(_, entry)| !authority.doubts(entry)).then_some(())?;
-        let links = self.replicas.peers.links_of(view);
-        let message = Self::pack_edits(
-            &links,
-            (authority, EditBallot { tag, floor: authority.floor }),
-            (edits, &[]),
-            None,
-        )?;
-        self.replication.gather(&links, owner, (vnode, &edits[0].0), &message).then_some(tag)
-    }
-
-    fn leave_hints(&self, node: &NodeId, edits: &[(Key, Entry)]) {
-        edits.iter().for_each(|(key, entry)| _ = self.hints.store(node, key, entry));
     }
 }
 

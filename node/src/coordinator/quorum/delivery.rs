@@ -14,7 +14,9 @@ use shoal_peer::{
     Link, Resend, Resent,
     batch::{Action, Answer, Change, Edits, Touch},
 };
-use shoal_proto::types::{Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Vnode, WriteAnswer};
+use shoal_proto::types::{
+    Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, Vnode, WriteAnswer,
+};
 use std::sync::{Arc, Weak};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -98,6 +100,10 @@ impl Deliveries {
 }
 
 impl Resend for Deliveries {
+    fn confirm_edits(&self, vnode: Vnode, ballot: Tag) {
+        self.leader.upgrade().iter().for_each(|leader| leader.note_stored(vnode, ballot));
+    }
+
     fn follow_up_edits(&self, node: &NodeId, edits: Edits, is_reached: bool) {
         self.leader.upgrade().iter().for_each(|leader| leader.follow_up(node, &edits.accept, is_reached));
     }

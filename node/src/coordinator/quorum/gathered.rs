@@ -1,5 +1,6 @@
-//! Writes at ONE that this node has acknowledged, on their way to the other owners. They leave with the next message of each link,
-//! after 1 ms at the latest. So do the edits for a spare owner of a single-slot database.
+//! Writes at ONE that this node has acknowledged, on their way to the other owners. An idle core sends them at once. On a busy
+//! one they leave with the next message of each link, after 1 ms at the latest. The edits for a spare owner of a single-slot
+//! database always gather, because its clients do not read there.
 
 use crate::coordinator::{Coordinator, RequestOptions, order_timeout};
 use std::{sync::Arc, time::Duration};
@@ -12,14 +13,24 @@ const GATHERED_FOR: Duration = Duration::from_millis(1);
 impl Coordinator {
     /// Sends what gathers, and the values that owners lack for a change of expiry, until `shutdown`.
     pub async fn send_gathered_each(self: Arc<Self>, shutdown: CancellationToken) {
-        let sending = async {
+        let peers = &self.replicas.peers;
+        let writes = async {
             loop {
-                self.replicas.peers.writes_gather().await;
+                peers.gathered().writes.notified().await;
+                self.send_gathered();
+                peers.cores.until_idle(GATHERED_FOR).await;
+            }
+        };
+        let rounds = async {
+            loop {
+                peers.gathered().rounds.notified().await;
                 self.send_gathered();
                 tokio::time::sleep(GATHERED_FOR).await;
             }
         };
-        shutdown.run_until_cancelled(futures::future::join(sending, self.deliveries.serve_touches())).await;
+        shutdown
+            .run_until_cancelled(futures::future::join3(writes, rounds, self.deliveries.serve_touches()))
+            .await;
     }
 
     /// Sends what has gathered by now.

@@ -73,7 +73,9 @@ impl Sampler<'_> {
         // One that young may be on its way still, and a dead edit may stand for an eviction.
         let is_young = self.coordinator.now().saturating_since(found.newest.stamp().millis())
             < self.coordinator.config.live.request_timeout();
-        if is_young || (found.newest.dead && found.newest.ballot().is_some()) {
+        // Its leader may yet take back an edit that no other owner has.
+        let may_be_unconfirmed = inquiry.view.has_edits_at_one() && found.newest.local_ballot().is_some();
+        if is_young || may_be_unconfirmed || (found.newest.dead && found.newest.ballot().is_some()) {
             return;
         }
         let Some(entry) = inquiry.fetch(found.holder, found.newest).await else { return };

@@ -108,9 +108,11 @@ async fn serve_with<S: Connection>(
             continue;
         };
         let (router, closing, ticket) = (router.clone(), closing.clone(), silent.enter());
+        let stopping = closing.clone();
+        let served =
+            cores.freezes.guard(serve_one(grants, stream, Address(address), ticket, router, closing));
         tasks.spawn(&cores, "http", async move {
-            let (mut place, stopping) = (place, closing.clone());
-            let ended = serve_one(grants, stream, Address(address), ticket, router, closing).await;
+            let (mut place, ended) = (place, served.await.unwrap_or(Ok(Ending::Shutdown)));
             place.ending = match &ended {
                 Err(error) => ending(error),
                 Ok(_) if stopping.is_cancelled() => Ending::Shutdown,

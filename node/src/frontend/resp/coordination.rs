@@ -7,12 +7,12 @@ use super::{
 };
 use crate::{
     auth::Identity,
-    coordinator::{Activity, Confirmation, LeaderChange, Redelivery, RequestOptions},
+    coordinator::{Activity, Confirmation, Copies, LeaderChange, Redelivery, RequestOptions},
     frontend::{Command, Dispatcher},
     metrics::Operation,
 };
 use futures::{FutureExt as _, future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Consistency, Key, Keyspace, Program};
+use shoal_proto::types::{Consistency, Key, Keyspace, Program, UnixMillis};
 use std::time::Duration;
 
 /// A [`Dispatcher`] asks its coordinator. [`released`](super::released) answers for a foreign backend.
@@ -36,14 +36,20 @@ pub(super) trait Coordination: Sync {
 
     fn reaches_all_owners(&self, key: &Key) -> bool;
 
-    /// Whether an edit of `key` needs no quorum.
-    fn edits_at_one(&self, key: &Key, options: &RequestOptions) -> bool;
+    /// Whether one atomic operation that stands for all these needs no quorum.
+    fn are_at_one(&self, operations: &[(Operation, Key)], options: &RequestOptions) -> bool;
 
     /// Whether `command` waits for no owner but the leader of its keys.
     fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool;
 
-    /// Waits until `wanted` other owners have all earlier writes, at most for `timeout`. Returns how many have them.
-    fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> BoxFuture<'_, usize>;
+    /// Waits until `wanted` other owners have all writes `since` a time, at most for `timeout`.
+    fn await_copies(
+        &self,
+        keyspace: Keyspace,
+        since: UnixMillis,
+        wanted: usize,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Copies>;
 
     /// Answers `OBJECT IDLETIME`.
     fn idle_time(&self, key: Key) -> BoxFuture<'_, Result<Answer, CommandError>>;
@@ -80,8 +86,9 @@ impl Coordination for Dispatcher {
         self.coordinator.beyond_quorum(program, options)
     }
 
-    fn edits_at_one(&self, key: &Key, options: &RequestOptions) -> bool {
-        self.coordinator.edits_at_one(key.as_bytes(), options)
+    fn are_at_one(&self, operations: &[(Operation, Key)], options: &RequestOptions) -> bool {
+        self.coordinator
+            .are_at_one(operations.iter().map(|(operation, key)| (*operation, key.as_bytes())), options)
     }
 
     fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool {
@@ -92,8 +99,14 @@ impl Coordination for Dispatcher {
         self.coordinator.reaches_all_owners(key)
     }
 
-    fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> BoxFuture<'_, usize> {
-        let confirmation = Confirmation { coordinator: &self.coordinator };
+    fn await_copies(
+        &self,
+        keyspace: Keyspace,
+        since: UnixMillis,
+        wanted: usize,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Copies> {
+        let confirmation = Confirmation { coordinator: &self.coordinator, since };
         async move { confirmation.await_copies(keyspace, wanted, timeout).await }.boxed()
     }
 

@@ -108,8 +108,12 @@ impl Detached {
             }
             Prepared::Blocking(blocking) => self.block(frontend, session.id, *blocking).await,
             Prepared::Async(handler, request) => {
-                handler(frontend, request, Caller { keyspace: self.keyspace, is_in_transaction: false })
-                    .await?
+                handler(
+                    frontend,
+                    request,
+                    Caller { keyspace: self.keyspace, is_in_transaction: false, waited: session.waited() },
+                )
+                .await?
             }
             Prepared::Local(handler, request) => {
                 let (writer, transaction) =

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     auth::Identity,
-    coordinator::{GetReply, LeaderChange, Redelivery, RequestOptions},
+    coordinator::{Copies, GetReply, LeaderChange, Redelivery, RequestOptions},
     frontend::{Command, Dispatcher, Reply},
     metrics::Operation,
 };
@@ -82,7 +82,7 @@ impl Coordination for NoCoordinator {
         None
     }
 
-    fn edits_at_one(&self, _: &Key, _: &RequestOptions) -> bool {
+    fn are_at_one(&self, _: &[(Operation, Key)], _: &RequestOptions) -> bool {
         false
     }
 
@@ -94,8 +94,8 @@ impl Coordination for NoCoordinator {
         false
     }
 
-    fn await_copies(&self, _: Keyspace, _: usize, _: Duration) -> BoxFuture<'_, usize> {
-        ready(0).boxed()
+    fn await_copies(&self, _: Keyspace, _: UnixMillis, _: usize, _: Duration) -> BoxFuture<'_, Copies> {
+        ready(Copies::Held(0)).boxed()
     }
 
     fn idle_time(&self, _: Key) -> BoxFuture<'_, Result<Answer, CommandError>> {

@@ -15,6 +15,7 @@ use crate::{
     request_log::Caller,
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 use shoal_proto::types::{Consistency, Database, Databases, Keyspace, UnixMillis};
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ pub(super) struct Session {
     pub(super) command: &'static str,
     /// When it connected.
     pub(super) since: UnixMillis,
+    /// `None` until it is needed.
+    pub(super) waited: Option<Waited>,
     /// Who the client is; `None` until it has proven that.
     pub(super) identity: Option<Identity>,
     /// The database it has selected.
@@ -84,6 +87,9 @@ pub(super) struct Session {
     /// It wants to hear of nodes that stop, come or go.
     pub(super) notifications: Option<Notifications>,
 }
+
+/// Up to when `WAIT` has told a client what has become of its writes.
+pub(super) type Waited = Arc<Mutex<UnixMillis>>;
 
 /// What a port calls the node. Some libraries refuse databases and keys in several slots if they hear of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,6 +143,7 @@ impl Session {
             mode: Mode::Cluster,
             command: "",
             since,
+            waited: None,
             identity,
             database: Database::default(),
             keyspace: Keyspace::FIRST,
@@ -163,6 +170,11 @@ impl Session {
             sees_replica: false,
             notifications: None,
         }
+    }
+
+    /// The time from which its next `WAIT` has to account for its writes.
+    pub(super) fn waited(&mut self) -> Waited {
+        self.waited.get_or_insert_with(|| Arc::new(self.since.into())).clone()
     }
 
     /// Who the client is for the request log.

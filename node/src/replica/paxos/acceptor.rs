@@ -47,6 +47,9 @@ impl Acceptor<'_> {
         if self.lanes.promises(vnode).is_leased(vnode, ballot.tag, ballot.tag.millis()) {
             return Err(Refusal::Outbid(ballot));
         }
+        if self.lanes.promises(vnode).hides_tail(vnode, ballot.tag) {
+            return Err(Refusal::Starting);
+        }
         let votes = self.local.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
         let (lanes, promise) = (self.lanes, Promise { votes, copies, ..Promise::default() });
@@ -70,7 +73,11 @@ impl Acceptor<'_> {
                 self.lanes.promises(accept.vnode).note_refused(accept.vnode, accept.ballot.tag);
             }
         })?;
-        self.store_round(&view, accept, intent, now)
+        let stored = self.store_round(&view, accept, intent, now);
+        if stored == Err(Refusal::Full) {
+            self.local.vnodes.losses.note_refused(now);
+        }
+        stored
     }
 
     /// Stores, stages or commits the entries of a round that is [admitted](Self::admit_round).
@@ -192,7 +199,11 @@ impl Acceptor<'_> {
             return Err(Refusal::Starting);
         }
         self.local.clock.observe(ballot.tag);
-        self.raised_promises(vnode).promise(vnode, ballot).map_err(Refusal::Outbid)?;
+        let mut promises = self.raised_promises(vnode);
+        promises.promise(vnode, ballot).map_err(Refusal::Outbid)?;
+        if !promises.is_leased(vnode, ballot.tag, ballot.tag.millis()) {
+            promises.serve(vnode, ballot.tag);
+        }
         Ok(view)
     }
 
@@ -298,7 +309,9 @@ impl Acceptor<'_> {
             return;
         }
         self.learn_promise(vnode, promised);
-        self.lanes.promises(vnode).copy(vnode, promised.tag);
+        let mut promises = self.lanes.promises(vnode);
+        promises.copy(vnode, promised.tag);
+        promises.serve(vnode, promised.tag);
     }
 
     /// This owner's promise for `vnode`. `None` if it knows of no round there.

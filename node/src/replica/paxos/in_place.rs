@@ -1,19 +1,20 @@
 //! What an edit in place reads and stores at its leader, and how the other owners store its result.
 
 use super::{
-    Acceptor, Term,
+    Acceptor, Term, Unconfirmed,
     acceptor::{keys, oversized_last},
 };
 use crate::{
     limits,
     replica::local::{has_sole_owner, owns},
-    store::Sight,
+    store::{Found, Sight},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::batch::Edits;
 use shoal_proto::types::{
     Accept, Decision, EditBallot, Entry, Key, Receipt, Refusal, Setback, Tag, Trust, UnixMillis, Vnode,
 };
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The version of a key that an edit builds on.
@@ -27,6 +28,18 @@ pub(crate) struct Base {
     pub(crate) is_held: bool,
 }
 
+impl Base {
+    /// What the store has for it.
+    #[inline]
+    pub(crate) fn found(&self) -> Found {
+        match &self.entry {
+            Some(entry) if self.is_held => Found::Held(entry.clone()),
+            Some(entry) => Found::Ghost(entry.rank()),
+            None => Found::Nothing,
+        }
+    }
+}
+
 /// Why this node may edit a vnode in place.
 #[derive(Clone, Copy)]
 pub(crate) struct Authority {
@@ -37,6 +50,8 @@ pub(crate) struct Authority {
     pub(crate) floor: Option<Tag>,
     /// See [`Edits::previous`].
     pub(crate) previous: Option<Tag>,
+    /// See [`Edits::follows`].
+    pub(crate) follows: Option<Tag>,
 }
 
 impl Authority {
@@ -64,13 +79,15 @@ impl Acceptor<'_> {
         self.local.share_seed(view);
         let floor = self.store.edit_floor(vnode);
         if has_sole_owner(view, vnode) {
-            return Some(Authority { vnode, term: None, floor, previous: None });
+            return Some(Authority { vnode, term: None, floor, previous: None, follows: None });
         }
         (is_at_one && !view.is_changing(vnode) && !self.local.vnodes.is_stopping()).then_some(())?;
         let mut promises = self.lanes.promises(vnode);
-        promises.transactions.unfinished(vnode).is_none().then_some(())?;
+        (promises.transactions.unfinished(vnode).is_none() && !promises.tails.is_stuck(vnode, now))
+            .then_some(())?;
+        let follows = promises.tails.ballots(vnode).map(|it| *it.end());
         let (term, floor) = (Some(promises.term(vnode, now)?), floor.max(promises.promised(vnode)?.floor));
-        Some(Authority { vnode, term, floor, previous: *promises.in_place_receipt(vnode) })
+        Some(Authority { vnode, term, floor, previous: *promises.in_place_receipt(vnode), follows })
     }
 
     /// Whether the value of `key` is the result of an atomic operation.
@@ -105,8 +122,8 @@ impl Acceptor<'_> {
         is_short.then(|| Base { entry, is_held, flushed: flushed.map(|entry| entry.rank().stamp()) })
     }
 
-    /// Promises `ballot` and stores its edits, which decides them. `None` if the view or the promise has changed since the bases
-    /// were read; nothing has happened then.
+    /// Promises `ballot` and stores its edits. With other owners, they join the tail together with what they have `replaced`. `None`
+    /// if that is full, or the view or the promise has changed since the bases were read; nothing has happened then.
     ///
     /// A new owner and a rival leader both begin with a request that waits for `agreeing`. So they find all of the edits, or
     /// none is stored.
@@ -115,18 +132,24 @@ impl Acceptor<'_> {
         view: &Arc<ClusterView>,
         Authority { vnode, term, .. }: Authority,
         ballot: EditBallot,
-        edits: &[(Key, Entry)],
+        (edits, replaced): (&[(Key, Entry)], SmallVec<[Found; 1]>),
         receipt: Option<Arc<Receipt>>,
         now: UnixMillis,
     ) -> Option<Result<(), Decision>> {
         let full = |maybe| Some(Err(Decision::Failed { why: Setback::Full, maybe }));
+        let mut kept = receipt.clone();
+        let tail =
+            SmallVec::<[_; 1]>::from_iter(replaced.into_iter().zip(edits).map(|(replaced, (key, edit))| {
+                let (key, edit, receipt) = (key.clone(), edit.clone(), kept.take());
+                Unconfirmed { ballot: ballot.tag, key, edit, replaced, receipt, missed_by: Vec::new() }
+            }));
         let _agreeing = self.lanes.agreeing(vnode);
         if !self.local.cluster.is_newest(view) {
             return None;
         }
         let mut promises = self.raised_promises(vnode);
         if term.is_some() {
-            promises.term(vnode, ballot.tag.millis())?;
+            promises.term(vnode, ballot.tag.millis()).filter(|_| promises.tails.has_room_for(&tail))?;
         }
         // The owner before it may have left a transaction, which only a round finishes.
         promises.transactions.unfinished(vnode).is_none().then(|| promises.promise(vnode, ballot).ok())??;
@@ -143,8 +166,17 @@ impl Acceptor<'_> {
             match self.store_admitted(view, vnode, key, entry, now) {
                 Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,
-                Err(_) => return full(place > 0),
+                Err(_) => {
+                    for Unconfirmed { key, edit, replaced, .. } in tail.iter().filter(|_| place > 0) {
+                        self.store.revert(vnode, key, edit.rank().tag, replaced, now);
+                    }
+                    return full(place > 0);
+                }
             }
+        }
+        if !tail.is_empty() {
+            let mut promises = self.lanes.promises(vnode);
+            tail.into_iter().for_each(|edit| promises.tails.push(vnode, edit));
         }
         if let Some(receipt) = receipt {
             let (entries, patches, receipts) = (Vec::new(), Vec::new(), vec![receipt]);
@@ -155,11 +187,11 @@ impl Acceptor<'_> {
 
     /// Stores all that the leader has made in place, or nothing. Returns whether it has.
     ///
-    /// No level counts this owner's answer, so it checks neither the fence nor its promise.
+    /// It leaves no gap among the unconfirmed edits, so a successor goes on from one point of their order.
     pub(in crate::replica) fn store_edits(
         &self,
         view: &Arc<ClusterView>,
-        Edits { accept, previous }: &Edits,
+        Edits { accept, previous, follows }: &Edits,
         now: UnixMillis,
     ) -> bool {
         let Accept { vnode, ballot, .. } = *accept;
@@ -168,16 +200,27 @@ impl Acceptor<'_> {
             return false;
         }
         let _agreeing = self.lanes.agreeing(vnode);
+        let mut promises = self.lanes.promises(vnode);
+        if promises.has_served_since(vnode, ballot.tag) {
+            self.local.vnodes.lag.suspect(vnode, now);
+            return false;
+        }
+        let followed = *promises.followed(vnode);
+        drop(promises);
         self.note_receipts(accept, *previous);
         // Under a lower floor, an edit could bring back a key whose tombstone this owner has dropped.
         let patched = self.patched(accept, now).ok().filter(|_| ballot.floor >= self.store.edit_floor(vnode));
         let is_stored = patched.is_some_and(|patched| {
             let edits = accept.entries.iter().chain(&patched);
-            self.store.takes_edits(vnode, edits.clone())
+            followed >= *follows
+                && self.store.takes_edits(vnode, edits.clone())
+                && (edits.clone().count() == 1 || self.store.can_hold(edits.clone()))
                 && oversized_last(edits)
                     .all(|(key, entry)| self.store_admitted(view, vnode, key, entry, now).is_ok())
         });
-        if !is_stored {
+        if is_stored {
+            *self.lanes.promises(vnode).followed(vnode) = followed.max(Some(ballot.tag));
+        } else {
             self.local.vnodes.lag.suspect(vnode, now);
         }
         self.local.vnodes.lag.advance(vnode, ballot.tag);

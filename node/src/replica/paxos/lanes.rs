@@ -70,6 +70,11 @@ impl Lanes {
         self.each[self.of(vnode)].promises.lock()
     }
 
+    /// Those of one lane after the other.
+    pub(super) fn all_promises(&self) -> impl Iterator<Item = MutexGuard<'_, Promises>> {
+        self.each.iter().map(|lane| lane.promises.lock())
+    }
+
     /// Keeps the receipts of an accepted round, and does `then` under the same lock. The node's oldest receipts make room.
     #[inline]
     pub(super) fn keep_receipts(&self, accept: &Accept, then: impl FnOnce(&mut Promises)) {

@@ -1,7 +1,7 @@
 //! This owner's part in leader leases: it answers claims, and keeps its own terms. `leadership` makes the claims.
 
 use super::{Acceptor, LeaderLease, Term};
-use crate::replica::batch::admits;
+use crate::{mutant, replica::batch::admits};
 use shoal_peer::message::{Claim, Grant, KeepLeading, Lead, Resign};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};
 
@@ -10,7 +10,7 @@ impl Acceptor<'_> {
     pub(in crate::replica) fn answer_claims(&self, Lead { claims, asked, until }: &Lead) -> Vec<Grant> {
         let mut leases = self.lanes.leader_leases.lock();
         let (name, lease) = leases.entry(asked.writer()).or_insert_with(|| (*asked, LeaderLease::default()));
-        if *name > *asked {
+        if *name > *asked || self.is_full() {
             return vec![Grant::Withheld; claims.len()];
         }
         (*name, *lease) = (*asked, LeaderLease::new(lease.close().max(*until)));
@@ -19,11 +19,18 @@ impl Acceptor<'_> {
 
     /// Extends the lease of another owner, unless a rival waits for one of its vnodes.
     pub(in crate::replica) fn extend_lease(&self, KeepLeading { asked, until }: &KeepLeading) -> bool {
-        self.lanes
-            .leader_leases
-            .lock()
-            .get(&asked.writer())
-            .is_some_and(|(name, lease)| name == asked && lease.extend(*until))
+        !self.is_full()
+            && self
+                .lanes
+                .leader_leases
+                .lock()
+                .get(&asked.writer())
+                .is_some_and(|(name, lease)| name == asked && lease.extend(*until))
+    }
+
+    /// A full owner grants no lease. Edits then take rounds, which it can refuse before they are acknowledged.
+    fn is_full(&self) -> bool {
+        self.store.is_short_of_reserve() && !mutant::leases_when_full()
     }
 
     /// Answers one claim. A leader needs no `lease` from itself: the next one finds its edits in its promise.

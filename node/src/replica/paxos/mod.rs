@@ -7,9 +7,10 @@
 //! - `staging`: edits of several keys
 //! - `in_place`: edits that wait for no other owner
 //! - `leadership`: the leases that allow them
+//! - `unconfirmed`: those of them that no other owner has stored yet
 //! - `batch`: unpacks the messages of rounds from a batch
 //!
-//! It remembers in `promises`, `transactions`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
+//! It remembers in `promises`, `transactions`, `tails`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
 
 mod acceptor;
 mod batch;
@@ -21,9 +22,11 @@ mod outputs;
 mod promises;
 mod receipt_log;
 mod staging;
+mod tails;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod unconfirmed;
 mod witness;
 
 pub(crate) use acceptor::FenceCheck;
@@ -33,6 +36,7 @@ pub(crate) use leader_lease::LeaderLease;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub use promises::Promises;
 pub(crate) use promises::{Term, precedes};
+pub(crate) use tails::Unconfirmed;
 pub(crate) use transactions::COMMITTED_KEY;
 pub(crate) use witness::{OwnPromise, is_calm};
 

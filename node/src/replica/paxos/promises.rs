@@ -7,6 +7,7 @@ pub(crate) use leases::Term;
 use super::{
     outputs::ReceiptRoom,
     receipt_log::{Place, ReceiptLog},
+    tails::Tails,
     transactions::Transactions,
 };
 use crate::mutant;
@@ -33,9 +34,10 @@ pub struct Promises {
     /// The last rounds whose edits this owner has refused.
     refused: VecDeque<(Vnode, Tag)>,
     pub(super) transactions: Transactions,
+    pub(super) tails: Tails,
 }
 
-/// It takes three cache lines, with `promised`, `term` and `receipts` in one each.
+/// `promised`, `term`, `receipts` and `served` lie in different cache lines.
 #[derive(Debug, Default)]
 #[repr(C, align(64))]
 struct VnodePromises {
@@ -64,6 +66,10 @@ struct VnodePromises {
     receipts: VecDeque<Place>,
     /// The ballot of the last receipt of an edit in place. Unlike those of rounds, it need not be on a quorum.
     in_place_receipt: Option<Tag>,
+    /// The last ballot that no lease has held off. Its leader goes on without the earlier edits in place that arrive later.
+    served: Option<Tag>,
+    /// The last edit in place that this owner has stored for its leader.
+    followed: Option<Tag>,
 }
 
 impl Promises {
@@ -74,6 +80,7 @@ impl Promises {
             prefetch_index(slice::from_ref(&state.promised), 0);
             prefetch_index(slice::from_ref(&state.term), 0);
             prefetch_index(slice::from_ref(&state.receipts), 0);
+            prefetch_index(slice::from_ref(&state.served), 0);
         }
         self.transactions.prefetch(vnode);
     }

@@ -1,10 +1,10 @@
 //! One owner's part in rounds, message by message.
 
-use super::FenceCheck;
+use super::{FenceCheck, Unconfirmed};
 use crate::{
     replica::LocalReplica,
     snapshot,
-    store::{EvictionPolicy, Store, StoreConfig},
+    store::{EvictionPolicy, Found, Store, StoreConfig},
     test_support,
 };
 use shoal_membership::env::{ManualClock, MemorySnapshot};
@@ -122,13 +122,52 @@ fn a_round_does_not_hide_that_the_receipt_of_an_edit_in_place_is_missing() {
         Accept { receipts: vec![Arc::new(receipt)], ..transaction(ballot, 1) }
     };
     let horizon_after = |ballot, previous: Option<u64>| {
-        let edits = Edits { accept: with_receipt(ballot), previous: previous.map(tag) };
+        let edits = Edits { accept: with_receipt(ballot), previous: previous.map(tag), follows: None };
         assert!(owner.0.acceptor().store_edits(&owner.0.cluster.view(), &edits, NOW));
         owner.promise(ballot).horizon
     };
     assert_eq!([horizon_after(10, None), horizon_after(11, Some(10))], [None, None]);
     owner.accept(&with_receipt(13), STORE).unwrap();
     assert_eq!(horizon_after(14, Some(12)), Some(tag(12)));
+}
+
+#[test]
+fn edits_in_place_are_stored_without_gaps_and_not_after_a_later_promise() {
+    let owner = Owner::new();
+    let stores = |ballot, follows: Option<u64>| {
+        let edits = Edits { accept: transaction(ballot, 1), previous: None, follows: follows.map(tag) };
+        owner.0.acceptor().store_edits(&owner.0.cluster.view(), &edits, NOW)
+    };
+    assert!(stores(10, None) && stores(11, Some(10)));
+    assert!(!stores(13, Some(12)) && !stores(14, Some(13)) && stores(15, None));
+    owner.promise(20);
+    assert!(!stores(16, Some(15)));
+    assert_eq!(owner.held(), [Some(edit(15, 1)), Some(edit(15, 1))]);
+}
+
+#[test]
+fn unconfirmed_edits_are_hidden_from_copies_and_taken_back_without_the_writes_between_them() {
+    let (owner, plain) = (Owner::new(), Entry::live(tag(1), 0, None, Value::new("plain").unwrap()));
+    let made = [
+        ("a", 10, Found::Nothing),
+        ("b", 10, Found::Nothing),
+        ("a", 11, Found::Held(plain.clone())),
+        ("a", 12, Found::Held(edit(11, 1))),
+    ];
+    for (name, ballot, replaced) in made {
+        let (key, edit, ballot) = (key(name), edit(ballot, 1), tag(ballot));
+        owner.write(name, &edit);
+        let edit = Unconfirmed { ballot, key, edit, replaced, receipt: None, missed_by: Vec::new() };
+        owner.0.lanes().promises(VNODE).tails.push(VNODE, edit);
+    }
+    let copies = || {
+        [("a", 12), ("b", 10)]
+            .map(|(name, ballot)| owner.0.acceptor().confirmed(VNODE, &key(name), edit(ballot, 1)))
+    };
+    assert_eq!(copies(), [Some(plain.clone()), None]);
+    owner.0.acceptor().discard_tail(VNODE);
+    assert_eq!(owner.held(), [Some(plain), None]);
+    assert_eq!(copies(), owner.held());
 }
 
 #[test]

@@ -109,6 +109,7 @@ impl Acceptor<'_> {
             && (promises.transactions.unfinished(prepare.vnode).is_none()
                 || mutant::active("witness_any_transaction"))
             && !promises.is_leased(prepare.vnode, prepare.ballot.tag, prepare.ballot.tag.millis())
+            && !promises.hides_tail(prepare.vnode, prepare.ballot.tag)
             && (has_versions || mutant::active("witness_any_version"))
             && (promises.lacks_receipts(prepare) || mutant::active("witness_any_operation"))
     }

@@ -42,6 +42,8 @@ impl RepairSource<'_> {
             return refused;
         }
         match action {
+            // Unconfirmed edits may yet be taken back.
+            _ if self.local.acceptor().tail(vnode).is_some_and(|it| *it.start() <= through) => refused,
             // Its watermarks would no longer show that its snapshot was out of date.
             _ if action != RoundAction::Compare && self.vnodes.is_unchecked(vnode) => refused,
             // Nobody may seal the time to come: every write would be refused until then.
@@ -111,7 +113,7 @@ impl RepairSource<'_> {
         let max_bytes = max_bytes.min(limits::REBUILD_PAGE_BYTES) as usize;
         let (held, answered) = self.store.fetch_held(vnode, hashes, max_bytes, self.local.now());
         Ok((
-            held.into_iter().filter_map(|(key, held)| Some((key, loads.entry(held)?))).collect(),
+            held.into_iter().filter_map(|(key, held)| self.copy_of(vnode, key, loads.entry(held)?)).collect(),
             answered as u32,
         ))
     }

@@ -24,6 +24,7 @@ pub(crate) use window::PageWindow;
 use super::{LocalReplica, VnodeStates, paxos::Lanes};
 use crate::store::Store;
 use shoal_membership::Cluster;
+use shoal_proto::types::{Entry, Key, Vnode};
 
 /// Answers the owners that compare with this node, or copy from it. [`LocalReplica::repair_source`] makes one.
 pub(crate) struct RepairSource<'a> {
@@ -45,6 +46,11 @@ impl<'a> RepairSource<'a> {
             lanes: local.lanes(),
             local,
         }
+    }
+
+    /// What another node gets for a key under which the store has `held` this entry.
+    fn copy_of(&self, vnode: Vnode, key: Key, held: Entry) -> Option<(Key, Entry)> {
+        self.local.acceptor().confirmed(vnode, &key, held).map(|entry| (key, entry))
     }
 }
 

@@ -88,7 +88,7 @@ impl RepairSource<'_> {
                 let kept = page
                     .into_iter()
                     .filter(|(key, held)| !self.local.is_gone(&view, key.as_bytes(), held.rank().tag));
-                entries.extend(kept.filter_map(|(key, held)| Some((key, loads.entry(held)?))));
+                entries.extend(kept.filter_map(|(key, held)| self.copy_of(vnode, key, loads.entry(held)?)));
                 // Nothing follows the largest hash, so it stands for the end of the vnode.
                 reached = Some(PullCursor { vnode, hash: next.unwrap_or(u64::MAX) });
                 match next {

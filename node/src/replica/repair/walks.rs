@@ -17,8 +17,9 @@ impl RepairSource<'_> {
         // The list has no keys by which to tell what a flush has deleted. A wall clock might take for expired what lives.
         (self.local.is_swept() && self.local.time.is_trusted()).then_some(())?;
         self.cluster.observe_generation(peer, generation);
-        let (listed, next) =
+        let (mut listed, next) =
             self.store.changes(vnode, call.above, after, limits::LISTED_KEYS, self.local.now());
+        listed.retain(|it| self.local.acceptor().may_list(vnode, it));
         Some(Changes { listed, next })
     }
 }

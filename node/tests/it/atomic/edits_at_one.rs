@@ -44,6 +44,7 @@ async fn only_those_who_ask_edit_at_one() {
     }
     assert_eq!(shoal(&cluster, "database set 2 --single-slot").await.0, Some(0));
     set(&cluster, "level set --database 2 --async").await;
+    set(&cluster, "namespace set login: --write quorum --delete quorum").await;
     for (user, database, commands, is_at_one) in [
         ("", 1, "INCR {k}", true),
         ("", 1, "SET {k}lock v NX; DEL {k}lock", true),
@@ -64,6 +65,11 @@ async fn only_those_who_ask_edit_at_one() {
         ("", 1, "SHOAL.LOCK {k}lock 1", false),
         ("", 1, "MULTI; SHOAL.LOCK {k}lock 1; EXEC", false),
         ("", 2, "CL LINEARIZABLE GET a", false),
+        ("", 2, "MSET a 1 login:1 2", false),
+        ("", 2, "DEL a login:1", false),
+        ("", 2, "EVAL return(redis.call('INCR','views:paid:1')) 1 a", false),
+        ("", 0, "EVAL return(redis.call('INCR','{k}')) 1 views:{k}", false),
+        ("quick:p@", 0, "EVAL return(redis.call('INCR','{k}other')) 1 {k}", true),
     ] {
         for node in 0..3 {
             let client =

@@ -1,7 +1,7 @@
 //! Takes an edit at ONE to the leader of its key, which answers it from its own copy.
 //!
 //! In a batch it has no number and leaves no receipt, so it is never repeated: without an answer it fails with `maybe`. It gets a
-//! number and takes the way of other atomic operations if the leader declines it, has stalled or is about to stop.
+//! number and takes the way of other atomic operations if the leader declines it, has stalled, is not ready or is about to stop.
 
 use super::{Batch, Driver, Found, Job, Name, Payload, Span, Stage};
 use crate::{
@@ -31,7 +31,7 @@ impl StoppingLeader {
     }
 
     #[inline]
-    fn is(&self, leader: u16, now: UnixMillis) -> bool {
+    pub(in crate::coordinator) fn is(&self, leader: u16, now: UnixMillis) -> bool {
         let noted = self.0.load(Relaxed);
         noted as u16 == leader && now.0 < noted >> u16::BITS
     }
@@ -98,10 +98,13 @@ impl Driver<'_, '_> {
         let is_sent = in_batch(links, leader, (vnode, key), action).is_some_and(|(link, action)| {
             let op = Op { vnode, fence: fence(links.view(), vnode), key, action };
             link.overdue(self.batch.began) < limits::READ_PATIENCE
+                && links.view().is_ready(leader)
                 && !coordinator.stopping_leader.is(leader, now)
                 && link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)).is_ok()
         });
-        if !is_sent {
+        if is_sent {
+            coordinator.note_forwarded(links.view(), leader, now);
+        } else {
             self.batch.bytes.truncate(start);
         }
         is_sent.then_some(Span { start: start as u32, end: self.batch.bytes.len() as u32 })

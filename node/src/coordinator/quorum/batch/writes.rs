@@ -88,11 +88,12 @@ impl Driver<'_, '_> {
             None => Quorums::new(required, owners.len()),
         };
         writing.attempt = Write::new(quorums.for_user(), std::mem::replace(&mut writing.is_sent, true));
-        if levels::is_led(view, self.key(), &self.request.options) {
+        let is_led = levels::is_led(view, self.key(), &self.request.options);
+        if is_led || (required > 1 && levels::is_led_for_anyone(view, self.key())) {
             writing.attempt.leader = self.leader();
         }
         writing.attempt.seeks_value = version.dead
-            && writing.attempt.leader == 0
+            && (!is_led || writing.attempt.leader == 0)
             && coordinator.writes_to_minority(view, self.key(), &RequestOptions::default());
         writing.lingers = false;
         self.spread(writing);

@@ -9,7 +9,7 @@ use crate::{
     frontend::resp::{
         RespFrontend,
         plan::{Plan, answer::Answer},
-        session::{Mode, Session},
+        session::{Mode, Session, Waited},
         wire::request::Request,
     },
     operations::ConfigChange,
@@ -32,8 +32,10 @@ pub(in crate::frontend::resp) type AsyncHandler =
     ) -> Pin<Box<dyn Future<Output = Result<Answer, CommandError>> + Send + 'a>>;
 
 /// What an [`AsyncHandler`] knows of its connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(in crate::frontend::resp) struct Caller {
+    /// See [`Session::waited`].
+    pub(in crate::frontend::resp) waited: Waited,
     pub(in crate::frontend::resp) keyspace: Keyspace,
     pub(in crate::frontend::resp) is_in_transaction: bool,
 }

@@ -3,6 +3,7 @@
 use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
+    coordinator::Copies,
     frontend::resp::{
         RespFrontend, plan::answer::Answer, push::subscriptions::Kind, sentinel::split, session::Mode,
         wire::request::Request,
@@ -41,9 +42,17 @@ pub(super) async fn wait(
         0 => limits::REQUEST_TIMEOUT,
         millis => Duration::from_millis(millis).min(limits::REQUEST_TIMEOUT),
     };
-    let copies =
-        frontend.coordination().await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
-    Ok(Answer::Integer(copies.await as i64))
+    let (since, now, wanted) =
+        (*caller.waited.lock(), frontend.backend.now(), wanted.try_into().unwrap_or(0));
+    let answer = match frontend.coordination().await_copies(caller.keyspace, since, wanted, patience).await {
+        Copies::Unknown => return Ok(Answer::Integer(0)),
+        Copies::Held(copies) => Ok(Answer::Integer(copies as i64)),
+        Copies::MaybeLost => {
+            Err(CommandError::NotOffered("a leader has failed; earlier edits at ONE may be lost"))
+        }
+    };
+    *caller.waited.lock() = now;
+    answer
 }
 
 /// `INFO [section...]`

@@ -13,9 +13,12 @@ use crate::{
         },
     },
     limits,
+    metrics::Operation,
+    mutant,
 };
 use shoal_commands::table::flags::LISTS;
 use shoal_proto::types::{Consistency, Key, Program};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Makes an atomic operation of `plan`, whose keys are still those that the client names. Returns whether it has replaced it.
@@ -35,8 +38,9 @@ pub(super) fn lead(
     if !row.runs_in_programs() || session.with_outcome {
         return Ok(false);
     }
-    let is_at_one = is_at_one(frontend, session, options, plan)?;
-    if !is_at_one && !wants_order(frontend, session, row, options, plan)? {
+    let operations = operations(session, plan)?;
+    let is_at_one = is_at_one(frontend, session, options, &operations);
+    if !is_at_one && !wants_order(frontend, session, row, options, (plan, &operations)) {
         return Ok(false);
     }
     let arguments = request.to_vec();
@@ -72,44 +76,48 @@ fn anchor(program: &mut Program) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Whether both `plan` and the edits of its key are at ONE. The leader then runs it in place, as a primary of Redis would.
+/// What `plan` does to each of its keys.
+fn operations(session: &Session, plan: &Plan) -> Result<SmallVec<[(Operation, Key); 1]>, CommandError> {
+    let named =
+        plan.commands().iter().flat_map(|it| it.keys().filter_map(|name| Some((it.operation()?, name))));
+    let most = if mutant::active("level_of_first_key") { 1 } else { usize::MAX };
+    named.take(most).map(|(operation, name)| Ok((operation, session.keyspace.key(name)?))).collect()
+}
+
+/// Whether the leader may run these `operations` in place, as a primary of Redis would.
 fn is_at_one(
     frontend: &RespFrontend,
     session: &Session,
     options: &RequestOptions,
-    plan: &Plan,
-) -> Result<bool, CommandError> {
-    let Some((operation, name)) = plan.commands().first().and_then(|it| it.operation().zip(it.key())) else {
-        return Ok(false);
-    };
-    let (key, coordination) = (session.keyspace.key(name.as_bytes())?, frontend.coordination());
+    operations: &[(Operation, Key)],
+) -> bool {
     let is_strict_user = session
         .identity
         .as_ref()
         .and_then(|it| it.levels())
         .is_some_and(|it| it.read.max(it.write).max(it.delete) > Some(Consistency::One));
-    Ok(coordination.edits_at_one(&key, options)
-        && !is_strict_user
-        && coordination.level_of(operation, &key, options) == Some(Consistency::One))
+    !is_strict_user && frontend.coordination().are_at_one(operations, options)
 }
 
-/// A request keeps its plain path if it names another level than `LINEARIZABLE`, or its namespace one that is no quorum.
+/// A request keeps its plain path if it names another level than `LINEARIZABLE`, if none of its keys needs a quorum, or if one
+/// needs more.
 fn wants_order(
     frontend: &RespFrontend,
     session: &Session,
     row: Row,
     options: &RequestOptions,
-    plan: &Plan,
-) -> Result<bool, CommandError> {
+    (plan, operations): (&Plan, &[(Operation, Key)]),
+) -> bool {
     if let Some(level) = options.consistency {
-        return Ok(level == Consistency::Linearizable);
+        return level == Consistency::Linearizable;
     }
     if row.has(LISTS) {
         let counts_own_slots = matches!(plan.commands, Commands::One(Command::CountSlots(_)));
-        return Ok(!is_cluster_client(session) && !counts_own_slots);
+        return !is_cluster_client(session) && !counts_own_slots;
     }
-    let Some(first) = plan.commands().first() else { return Ok(false) };
-    let Some((operation, name)) = first.operation().zip(first.key()) else { return Ok(false) };
-    let level = frontend.coordination().level_of(operation, &session.keyspace.key(name.as_bytes())?, options);
-    Ok(matches!(level, Some(Consistency::Quorum | Consistency::Linearizable)))
+    let levels =
+        operations.iter().map(|(operation, key)| frontend.coordination().level_of(*operation, key, options));
+    let mut above_one = levels.filter(|level| *level != Some(Consistency::One)).peekable();
+    above_one.peek().is_some()
+        && above_one.all(|it| matches!(it, Some(Consistency::Quorum | Consistency::Linearizable)))
 }

@@ -258,8 +258,11 @@ impl Connection<'_> {
 
     fn begin_async(&mut self, handler: AsyncHandler, request: Request) {
         let is_in_transaction = self.session.transaction != Phase::None;
-        let answer =
-            handler(self.frontend, request, Caller { keyspace: self.session.keyspace, is_in_transaction });
+        let answer = handler(
+            self.frontend,
+            request,
+            Caller { keyspace: self.session.keyspace, is_in_transaction, waited: self.session.waited() },
+        );
         let answer = answer.unwrap_or_else(|error| Answer::Output(Output::Error(error.text())));
         self.pipeline.run_alone(answer, self.session.is_mute());
     }

@@ -11,7 +11,7 @@ use crate::{
             plan::{Commands, Plan, Terms, answer::Answer},
         },
     },
-    limits,
+    limits, mutant,
 };
 use futures::FutureExt as _;
 use shoal_commands::{expiry, transaction::Bundle};
@@ -63,7 +63,14 @@ impl<'a> Pipeline<'a> {
         };
         let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &batch.0[0]);
         let (share, waited) = (Share::of(&self.budget), self.wait_for(&command, terms));
-        let done = self.backend.execute(command, terms.options).then(async move |result| {
+        let is_at_one =
+            batch.0.iter().all(|(command, terms)| dispatcher.needs_only_leader(command, &terms.options));
+        let options = if is_at_one || mutant::active("level_of_first_command") {
+            terms.options
+        } else {
+            terms.options.editing_at_one(false)
+        };
+        let done = self.backend.execute(command, options).then(async move |result| {
             let answers = batch.answers(dispatcher, result, waited.began.elapsed()).await;
             waited.end(answers.failure());
             Done::Answer(answers, share)

@@ -46,9 +46,18 @@ impl Promises {
         }
         // Edits in place would overtake a transaction of which their leader knows nothing. Its next round finishes that.
         let unfinished = self.transactions.unfinished(vnode).map(|it| it.accept.ballot.tag.writer());
-        if self.is_leased(vnode, ballot, asked) || unfinished.is_some_and(|leader| leader != ballot.writer())
+        if self.is_leased(vnode, ballot, asked)
+            || unfinished.is_some_and(|leader| leader != ballot.writer())
+            || self.tails.ballots(vnode).is_some_and(|it| *it.start() < ballot)
         {
             return Grant::Withheld;
+        }
+        if self.of(vnode).granted.as_ref().is_none_or(|it| it.claim != ballot) {
+            // The last lease may have ended long after the claim was made.
+            self.serve(
+                vnode,
+                Tag::from_ticks(Tag::first_tick(asked), ballot.writer()).map_or(ballot, |it| it.max(ballot)),
+            );
         }
         if let Some(lease) = lease {
             self.of(vnode).granted = Some(Granted { claim: ballot, lease: lease.clone() });
@@ -63,6 +72,31 @@ impl Promises {
         granted.is_some_and(|it| {
             it.claim.writer() != ballot.writer() && at <= it.lease.close().saturating_add(GRACE)
         }) && !mutant::leads_without_handover()
+    }
+
+    /// Whether this node has unconfirmed edits, which another leader, that of `ballot`, would take over key by key.
+    #[inline]
+    pub(in crate::replica::paxos) fn hides_tail(&self, vnode: Vnode, ballot: Tag) -> bool {
+        self.tails.ballots(vnode).is_some_and(|it| it.start().writer() != ballot.writer())
+    }
+
+    /// Refuses the edits in place under `ballot` from now on.
+    #[inline]
+    pub(in crate::replica::paxos) fn serve(&mut self, vnode: Vnode, ballot: Tag) {
+        let state = self.of(vnode);
+        state.served = state.served.max(Some(ballot));
+    }
+
+    /// Whether the edit in place of `ballot` comes too late.
+    #[inline]
+    pub(in crate::replica::paxos) fn has_served_since(&mut self, vnode: Vnode, ballot: Tag) -> bool {
+        self.of(vnode).served > Some(ballot) && !mutant::active("store_deposed_edits")
+    }
+
+    /// The last edit in place that this owner has stored for its leader.
+    #[inline]
+    pub(in crate::replica::paxos) fn followed(&mut self, vnode: Vnode) -> &mut Option<Tag> {
+        &mut self.of(vnode).followed
     }
 
     /// Ends the lease of the leader that has resigned at its `last` ballot, unless it has claimed another since.

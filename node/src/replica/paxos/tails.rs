@@ -1,0 +1,202 @@
+//! Pure: the edits in place that only their leader is known to hold. They are the *tail* of their vnode.
+//!
+//! An edit is *confirmed* when another owner has stored it, which makes a quorum. Owners store a tail in order, so that confirms
+//! all edits before it, too. Until then the leader keeps what the edit has replaced, so that it can take the edit back.
+
+use crate::{limits, store::Found};
+use shoal_proto::types::{Entry, Key, NodeId, Receipt, Tag, UnixMillis, Value, Vnode};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    mem,
+    ops::RangeInclusive,
+    sync::Arc,
+};
+
+/// A byte of a key counts so many times, because a round has less room for keys than for values.
+const KEY_WEIGHT: usize = 16;
+/// What an edit counts beside its bytes. It covers the parts that a long collection does not share with its base.
+const OVERHEAD: usize = 512;
+/// An empty tail keeps room for so many edits.
+const KEPT_CAPACITY: usize = 8;
+
+/// What an operation has done to one key.
+#[derive(Debug)]
+pub(crate) struct Unconfirmed {
+    pub(crate) ballot: Tag,
+    pub(crate) key: Key,
+    pub(crate) edit: Entry,
+    pub(crate) replaced: Found,
+    /// That of the operation, with its first key.
+    pub(crate) receipt: Option<Arc<Receipt>>,
+    /// The owners that get a hint once it is confirmed.
+    pub(crate) missed_by: Vec<NodeId>,
+}
+
+/// The tails of one lane.
+#[derive(Debug, Default)]
+pub(super) struct Tails {
+    /// By vnode; it grows as needed.
+    each: Vec<Tail>,
+    /// Of all their edits and refused keys.
+    weight: usize,
+}
+
+#[derive(Debug, Default)]
+struct Tail {
+    /// Ascending by ballot.
+    edits: VecDeque<Unconfirmed>,
+    /// The keys whose edits an owner has refused. It would refuse their next patches, too.
+    refused: BTreeSet<Key>,
+    /// A sync has begun for these edits. The owners would refuse further ones that follow them.
+    is_closed: bool,
+    /// The ballots of the edits that were last taken back.
+    discarded: Option<RangeInclusive<Tag>>,
+}
+
+impl Unconfirmed {
+    fn weight(&self) -> usize {
+        let bytes = |entry: &Entry| entry.value().filter(|it| it.long().is_none()).map_or(0, Value::size);
+        let replaced = if let Found::Held(entry) = &self.replaced { bytes(entry) } else { 0 };
+        weight_of(&self.key)
+            + bytes(&self.edit).max(replaced)
+            + self.receipt.as_deref().map_or(0, Receipt::bytes)
+    }
+}
+
+impl Tails {
+    /// The first and the last ballot of a tail that has edits.
+    #[inline]
+    pub(super) fn ballots(&self, vnode: Vnode) -> Option<RangeInclusive<Tag>> {
+        let edits = &self.get(vnode)?.edits;
+        Some(edits.front()?.ballot..=edits.back()?.ballot)
+    }
+
+    /// Its edits, the oldest first.
+    pub(super) fn edits(&self, vnode: Vnode) -> impl Iterator<Item = &Unconfirmed> {
+        self.get(vnode).into_iter().flat_map(|tail| &tail.edits)
+    }
+
+    /// Whether the leader may run further ahead by these `edits`.
+    #[inline]
+    pub(super) fn has_room_for(&self, edits: &[Unconfirmed]) -> bool {
+        self.weight + edits.iter().map(Unconfirmed::weight).sum::<usize>() <= limits::TAIL_BYTES
+    }
+
+    /// Whether it takes no edits before a sync: one has begun, an owner has refused an edit, or none has confirmed one in time.
+    #[inline]
+    pub(super) fn is_stuck(&self, vnode: Vnode, now: UnixMillis) -> bool {
+        let is_overdue = |it: &Unconfirmed| now.saturating_since(it.ballot.millis()) > limits::LEADER_LEASE;
+        self.get(vnode).is_some_and(|it| {
+            it.is_closed || !it.refused.is_empty() || it.edits.front().is_some_and(is_overdue)
+        })
+    }
+
+    /// Whether `vnode` has neither unconfirmed edits nor refused keys.
+    #[inline]
+    pub(super) fn is_clear(&self, vnode: Vnode) -> bool {
+        self.get(vnode).is_none_or(|it| it.edits.is_empty() && it.refused.is_empty())
+    }
+
+    /// The vnodes that are not clear.
+    pub(super) fn vnodes(&self) -> impl Iterator<Item = Vnode> {
+        (0..self.each.len() as u16).map(Vnode).filter(|vnode| !self.is_clear(*vnode))
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, vnode: Vnode, edit: Unconfirmed) {
+        self.weight += edit.weight();
+        self.of(vnode).edits.push_back(edit);
+    }
+
+    /// Takes out the oldest edit, unless its ballot lies above `through`.
+    #[inline]
+    pub(super) fn pop(&mut self, vnode: Vnode, through: Tag) -> Option<Unconfirmed> {
+        let Tail { edits, is_closed, .. } = self.of(vnode);
+        let edit = edits.pop_front_if(|it| it.ballot <= through)?;
+        if edits.is_empty() {
+            edits.shrink_to(KEPT_CAPACITY);
+            *is_closed = false;
+        }
+        self.weight -= edit.weight();
+        Some(edit)
+    }
+
+    /// Notes that `owner` lacks the edits of `ballot`. False if they have left the tail.
+    pub(super) fn note_missed(&mut self, vnode: Vnode, ballot: Tag, owner: &NodeId) -> bool {
+        let edits = &mut self.of(vnode).edits;
+        let its =
+            edits.partition_point(|it| it.ballot < ballot)..edits.partition_point(|it| it.ballot <= ballot);
+        edits.range_mut(its.clone()).for_each(|it| it.missed_by.push(owner.clone()));
+        !its.is_empty()
+    }
+
+    /// Notes that an owner has refused an edit of `key`, if there is room.
+    pub(super) fn note_refused(&mut self, vnode: Vnode, key: &Key) {
+        if self.weight + weight_of(key) <= 2 * limits::TAIL_BYTES
+            && self.of(vnode).refused.insert(key.clone())
+        {
+            self.weight += weight_of(key);
+        }
+    }
+
+    /// The ballots of the edits that were last taken back.
+    pub(super) fn discarded(&mut self, vnode: Vnode) -> &mut Option<RangeInclusive<Tag>> {
+        &mut self.of(vnode).discarded
+    }
+
+    /// Takes no further edits until the tail is empty. Takes out the refused keys.
+    pub(super) fn close(&mut self, vnode: Vnode) -> BTreeSet<Key> {
+        let tail = self.of(vnode);
+        tail.is_closed = !tail.edits.is_empty();
+        let refused = mem::take(&mut tail.refused);
+        self.weight -= refused.iter().map(weight_of).sum::<usize>();
+        refused
+    }
+
+    #[inline]
+    fn get(&self, vnode: Vnode) -> Option<&Tail> {
+        self.each.get(usize::from(vnode.0))
+    }
+
+    #[inline]
+    fn of(&mut self, vnode: Vnode) -> &mut Tail {
+        let number = usize::from(vnode.0);
+        if self.each.len() <= number {
+            self.each.resize_with(number + 1, Tail::default);
+        }
+        &mut self.each[number]
+    }
+}
+
+fn weight_of(key: &Key) -> usize {
+    OVERHEAD + KEY_WEIGHT * key.as_bytes().len()
+}
+
+// One round takes all keys of a tail.
+const _: () = assert!(2 * limits::TAIL_BYTES / OVERHEAD <= limits::ROUND_KEYS);
+const _: () = assert!(2 * limits::TAIL_BYTES / KEY_WEIGHT <= limits::ROUND_KEY_BYTES);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VNODE: Vnode = Vnode(3);
+
+    fn edit(bits: u64) -> Unconfirmed {
+        let (ballot, key) = (Tag::from_bits(bits).unwrap(), Key::new("k").unwrap());
+        let edit = Entry::edit(Tag::FIRST, ballot, None);
+        Unconfirmed { ballot, key, edit, replaced: Found::Nothing, receipt: None, missed_by: Vec::new() }
+    }
+
+    #[test]
+    fn a_tail_is_bounded_in_size_and_age() {
+        let mut tails = Tails::default();
+        for bits in 1..=limits::TAIL_BYTES / edit(1).weight() {
+            tails.push(VNODE, edit(bits as u64));
+        }
+        assert!(!tails.has_room_for(&[edit(1)]));
+        assert!(!tails.is_stuck(VNODE, UnixMillis(200)) && tails.is_stuck(VNODE, UnixMillis(201)));
+        assert!(tails.pop(VNODE, Tag::FIRST).is_some() && tails.pop(VNODE, Tag::FIRST).is_none());
+        assert!(tails.has_room_for(&[edit(1)]));
+    }
+}
