@@ -14,7 +14,18 @@ import sys
 from contextlib import ExitStack
 from statistics import median
 
-from harness import TURNS, Connection, Machine, Reply, Server, Word, connected, free_port, seeds, wait_for
+from harness import (
+    TURNS,
+    Connection,
+    Machine,
+    Reply,
+    Server,
+    Word,
+    connected,
+    free_port,
+    seeds,
+    wait_for,
+)
 
 PEER = os.environ.get("PEER", "valkey-server")
 READS, POOL = 500, 12
