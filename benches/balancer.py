@@ -84,7 +84,7 @@ def main() -> None:
             print(f"\n| {size} nodes | One node, `ONE` | Balancer, `ONE` | Balancer, `QUORUM` | Valkey with replicas |\n|---|---|---|---|---|")
             routes = (nodes[:1], "ONE"), (nodes, "ONE"), (nodes, "QUORUM"), (primary_and_replicas(machine, size), None)
             for case in CASES:
-                columns = [[percent_old(*route, case) for _ in range(TURNS)] for route in routes]
+                columns = [[percent_old(servers, level, case) for _ in range(TURNS)] for servers, level in routes]
                 print(f"| {case} |" + "".join(f" {median(it):.1f} % ({min(it):.1f}–{max(it):.1f}) |" for it in columns), flush=True)
 
 
