@@ -607,9 +607,9 @@ pub(crate) const REFETCH_KEYS: usize = 256;
 /// ...and so many bytes, or else one value.
 pub(crate) const REFETCH_PAGE_BYTES: usize = 128 * 1024;
 /// The bytes a second that a node refetches after reports, for each of its cores.
-pub(crate) const REFETCH_RATE: usize = 8 * 1024 * 1024;
+pub(crate) const REFETCH_RATE: usize = 16 * 1024 * 1024;
 /// A smaller value counts as so many bytes, for the processor time that it takes.
-pub(crate) const REFETCH_LEAST_BYTES: usize = 2048;
+pub(crate) const REFETCH_LEAST_BYTES: usize = 8 * 1024;
 /// Vnodes in one step of a pass of anti-entropy.
 pub const ROUND_VNODES: usize = 1_024;
 /// The most keys in one page of a list, and in one question for entries.

@@ -6,14 +6,17 @@ use super::{
 };
 use crate::limits;
 use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_peer::message::FindExtraCopies;
 use shoal_proto::types::{
     Cause, Entry, Key, Listing, Refusal, ReplicaAnswer, ReplicaOp, Tag, Version, Vnode,
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::SemaphorePermit, time::Instant};
 
 /// About what one line of a list takes on the wire.
 const LISTED_BYTES: usize = 48;
+/// An owner that has not named its extra copies after this time gets their values.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The owners of a vnode, on their way to hold the same. Each step is `None` if it did not come to its end.
 pub(super) struct Bringing<'a> {
@@ -48,11 +51,11 @@ impl Bringing<'_> {
         }
     }
 
-    async fn send(&self, missing: Vec<Missing>) -> Option<()> {
+    async fn send(&self, mut missing: Vec<Missing>) -> Option<()> {
         let sent = missing.iter().map(|missing| missing.to.len() as u64).sum();
         self.settle.metrics.rounds_repaired.inc_by(sent);
         let mut by_holder: BTreeMap<usize, Vec<Missing>> = BTreeMap::new();
-        let mut evicted = Vec::new();
+        let mut evicted = self.take_extra_copies(&mut missing).await;
         for missing in missing {
             match missing.from {
                 Some(holder) => by_holder.entry(holder).or_default().push(missing),
@@ -65,6 +68,32 @@ impl Bringing<'_> {
             }
         }
         self.send_eviction_records(&evicted).await
+    }
+
+    /// Takes out what an owner has evicted as an extra copy, and has had no room to remember. An eviction record does for those.
+    /// Otherwise each pass of a busy cache would send all its new values once more.
+    async fn take_extra_copies(&self, missing: &mut Vec<Missing>) -> Vec<Missing> {
+        let (replicas, mut extra) = (&self.settle.replicas, Vec::new());
+        for (place, owner) in self.group.owners.iter().enumerate() {
+            let lacked =
+                Vec::from_iter(missing.iter_mut().filter(|it| it.from.is_some() && it.to.contains(&place)));
+            if lacked.is_empty() || !replicas.local.vnodes.popularity.cluster_evicts() {
+                continue;
+            }
+            let call = FindExtraCopies {
+                vnode: self.vnode,
+                versions: lacked.iter().map(|it| (it.hash, it.version)).collect(),
+            };
+            let reply = replicas.ask(&self.view.member(*owner).node_id, call, TIMEOUT).await;
+            for (missing, _) in
+                lacked.into_iter().zip(reply.unwrap_or_default()).filter(|(_, is_extra)| *is_extra)
+            {
+                missing.to.retain(|to| *to != place);
+                extra.push(Missing { from: None, to: vec![place], ..*missing });
+            }
+        }
+        missing.retain(|it| !it.to.is_empty());
+        extra
     }
 
     /// Sends entries from their holder to who lacks them. Returns what is to be sent as eviction records instead: what the holder has

@@ -149,6 +149,12 @@ impl LocalReplica {
                 self.vnodes.popularity.note_eviction();
                 Reply::AnnounceEviction(())
             }
+            Request::FindExtraCopies(call) => Reply::FindExtraCopies(
+                call.versions
+                    .iter()
+                    .map(|(hash, version)| self.store.would_have_evicted(call.vnode, *hash, version))
+                    .collect(),
+            ),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
             Request::GetAbsent(_) => {

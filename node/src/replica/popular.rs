@@ -17,7 +17,7 @@ use std::{
 use tokio::{sync::Semaphore, time::Instant};
 
 /// Refetches may spend the budget of this time at once.
-const BURST: Duration = Duration::from_millis(500);
+const BURST: Duration = Duration::from_millis(250);
 
 /// This node's part in keeping popular keys on two owners.
 #[derive(Debug)]
@@ -115,6 +115,7 @@ impl LocalReplica {
     fn keep_popular(&self, mut keys: Vec<PopularKey>, are_inherited: bool) -> Vec<HashedKey> {
         let view = self.cluster.glance();
         let vnodes = view.record().map_or(0, |record| record.table().vnodes());
+        self.store.prefetch_hashed(keys.iter().map(|it| it.key).filter(|(vnode, _)| vnode.0 < vnodes));
         keys.retain(|&PopularKey { key: (vnode, hash), hits }| {
             vnode.0 < vnodes
                 && owns(&view, vnode)

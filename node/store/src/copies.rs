@@ -1,7 +1,7 @@
 //! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/copies.rs` has the rules.
 
 use crate::Store;
-use shoal_proto::types::Vnode;
+use shoal_proto::types::{Version, Vnode};
 
 /// What clients have lately found in a store.
 #[derive(Debug, Default)]
@@ -53,6 +53,12 @@ impl Store {
     #[must_use]
     pub fn popular_hits(&self, hash: u64) -> Option<u8> {
         self.lock_shard(hash).popular_hits(hash)
+    }
+
+    /// Whether a plain write that the store lacks would have been an extra copy, of which not even an eviction record is left by now.
+    #[must_use]
+    pub fn would_have_evicted(&self, vnode: Vnode, hash: u64, version: &Version) -> bool {
+        self.lock_shard(hash).would_have_evicted(vnode, hash, version)
     }
 
     /// Whether the key with this hash has a value, in memory or on flash.

@@ -125,6 +125,8 @@ pub(super) struct Shard {
     pub(super) prefixes: PrefixBytes,
     /// The eviction records in the lists of tombstones.
     eviction_records: Sum,
+    /// The tag of the newest that was dropped for room before it was settled.
+    newest_dropped_record: Option<Tag>,
     pass: Pass,
     /// Guarded tombstones exceed their room.
     is_crowded: bool,
@@ -176,6 +178,7 @@ impl Shard {
             census: Census::default(),
             prefixes: PrefixBytes::default(),
             eviction_records: Sum::default(),
+            newest_dropped_record: None,
             pass: Pass::default(),
             is_crowded: false,
             has_room_for_locks: true,

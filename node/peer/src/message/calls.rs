@@ -9,7 +9,7 @@ use crate::{
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Vnode};
+use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Version, Vnode};
 use std::{sync::Arc, time::Duration};
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -161,6 +161,8 @@ calls! {
     52 HandOverPopular { keys: Vec<PopularKey> } -> bool;
     /// The values of the first of these keys, each under the fence of its vnode. The caller has seen no tag above `clock`.
     53 Refetch { clock: Tag, keys: Vec<(HashedKey, u64)> } -> Vec<Option<Refetched>>;
+    /// For each hash and version that the node lacks, whether it was an extra copy there that would be evicted by now.
+    54 FindExtraCopies { vnode: Vnode, versions: Vec<(u64, Version)> } -> Vec<bool>;
 
     /// The vnodes that the node holds in full.
     60 ListReadyVnodes -> Vec<Vnode>;

@@ -89,6 +89,10 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             GetHistory.into(),
             Reply::GetHistory(vec![Period { start_ms: 5_000, errors: 1, durations: vec![0, 2] }]),
         ),
+        (
+            FindExtraCopies { vnode: Vnode(1), versions: vec![(2, refetched.entry.rank())] }.into(),
+            Reply::FindExtraCopies(vec![true]),
+        ),
         (AnnounceEviction.into(), Reply::AnnounceEviction(())),
         (
             ReportHits { popular: popular.clone(), sampled: vec![(Vnode(4), 5)] }.into(),

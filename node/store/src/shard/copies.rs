@@ -116,6 +116,16 @@ impl Shard {
         self.entries.find_by_hash(vnode, hash).is_some_and(|at| self.is_live(at))
     }
 
+    /// See [`Store::would_have_evicted`](crate::Store::would_have_evicted).
+    pub(crate) fn would_have_evicted(&self, vnode: Vnode, hash: u64, version: &Version) -> bool {
+        let is_evictable = self.spared == Spared::None || version.expires_at.is_some();
+        (is_evictable && !version.dead && version.touched_at.is_none())
+            && self.agreement.has_other_home(vnode)
+            && Some(version.tag) <= self.newest_dropped_record
+            && self.popular_hits(hash).is_none()
+            && !self.holds(vnode, hash)
+    }
+
     /// The list for a new value that is not the policy's yet. Edits, and writes above ONE, have readers that need a quorum of copies.
     #[inline]
     pub(super) fn list_of_copy(&self, new: &New<'_>, cause: Cause) -> Option<usize> {

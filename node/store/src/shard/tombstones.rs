@@ -134,7 +134,10 @@ impl Shard {
             self.agreement.note_drop(&held);
             match (self.is_settled(&held), held.kind) {
                 (true, _) => self.counters.settled += 1,
-                (false, Kind::EvictionRecord { .. }) => self.counters.eviction_records_dropped += 1,
+                (false, Kind::EvictionRecord { .. }) => {
+                    self.counters.eviction_records_dropped += 1;
+                    self.newest_dropped_record = self.newest_dropped_record.max(Some(held.tag));
+                }
                 (false, _) => self.counters.tombstones_dropped += 1,
             }
             self.remove_read(at, &held, self.entries.hash(at));

@@ -96,6 +96,20 @@ fn a_key_is_reported_once_for_many_hits_here_or_on_copies() {
     assert_eq!(served, 52);
 }
 
+#[test]
+fn a_missing_write_passes_for_evicted_only_where_extra_copies_of_its_age_have_left_no_trace() {
+    let store = sharing(MemoryPolicy::Volatile(EvictionPolicy::Lru));
+    let passes = |vnode, second, expiry| {
+        store.would_have_evicted(vnode, store.hash(&key("a")), &value(second, expiry, "v").rank())
+    };
+    store.seal(THERE, Tag::FIRST);
+    write(&store, THERE, &keys("first", 3 * VALUES / 2));
+    assert!(store.evicts_shared_keys() && !passes(THERE, 1, LATER));
+    write(&store, THERE, &keys("flood", 2 * VALUES));
+    assert!(passes(THERE, 1, LATER));
+    assert_eq!([passes(HERE, 1, LATER), passes(THERE, 2, LATER), passes(THERE, 1, None)], [false; 3]);
+}
+
 /// Deletes `a` at second 10, and forgets that once it is settled.
 fn delete_and_settle(store: &Store) {
     put(store, "a", Entry::tombstone(tag(10)), Cause::User);
