@@ -1,0 +1,60 @@
+//! Brings a shard back under its limit, in steps of bounded length.
+
+use super::*;
+
+impl Shard {
+    /// Whether what is held beyond the ceiling may stay until later steps.
+    pub(super) fn may_wait(&mut self) -> bool {
+        let beyond = self.used().saturating_sub(self.ceiling);
+        let may_wait = self.slack.change(self.beyond, beyond);
+        if may_wait {
+            self.beyond = beyond;
+        }
+        may_wait
+    }
+
+    /// Moves values to flash, evicts them and drops tombstones until the limits hold: at most `budget` values, unless there is no slack for
+    /// the rest.
+    pub(super) fn shed(&mut self, budget: usize, need: Need) {
+        self.shed_tombstones();
+        self.note_locks();
+        let mut capacity = self.capacity();
+        let for_policy = self.capacity_of_policy(capacity);
+        self.policy.settle(&mut self.entries, for_policy);
+        let mut done = 0;
+        loop {
+            let excess = self.values().bytes.saturating_sub(capacity);
+            if excess == 0 || (done >= budget && self.may_wait()) {
+                break;
+            }
+            done += 1;
+            if let Some(at) = self.surplus_stub() {
+                self.evict_stub(at);
+            } else {
+                let Some((at, hash)) = self.victim(capacity, excess, done == 1) else {
+                    break;
+                };
+                // After one lap, the policy has no other victim to offer.
+                let stays = done as u64 <= self.entries.in_memory().count
+                    && (self.keep_popular(at, hash) || self.reprieve(at));
+                if !stays && !self.spill(at, hash) {
+                    self.evict_for(need, at, hash);
+                }
+            }
+            capacity = self.capacity();
+        }
+        self.ceiling = self.ceiling.min(self.used()).max(self.limits.bytes);
+        if self.beyond > 0 {
+            self.may_wait();
+        }
+    }
+
+    /// Takes a step towards the limit, if it is exceeded: evicts a few values.
+    pub(super) fn catch_up(&mut self) -> bool {
+        let victims = self.counters.evictions() + self.counters.spills;
+        if self.values().bytes > self.capacity() {
+            self.shed(16, Need::Limit);
+        }
+        victims != self.counters.evictions() + self.counters.spills
+    }
+}
