@@ -3,7 +3,7 @@
 use crate::clock::ClusterClock;
 use crate::copies::Copies;
 use parking_lot::Mutex;
-use shoal_membership::ring::recovery::follows;
+use shoal_membership::{Clock as _, env::SystemClock, ring::recovery::follows};
 use shoal_proto::types::{Tag, UnixMillis, WriterId};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Heard {
     began: Instant,
+    /// It counts sleep, as the cluster's time does.
+    machine: SystemClock,
     /// The writer of this client's tags.
     writer: WriterId,
     /// 0 until a node with a ring was met.
@@ -26,6 +28,7 @@ impl Heard {
     pub(crate) fn new(writer: WriterId) -> Self {
         Self {
             began: Instant::now(),
+            machine: SystemClock::default(),
             writer,
             cluster_id: AtomicU64::new(0),
             clock: Mutex::default(),
@@ -45,7 +48,7 @@ impl Heard {
 
     /// A node said, at most `age` ago, what the cluster's time is in Unix milliseconds.
     pub(crate) fn clock(&self, clock_ms: u64, age: Duration) {
-        self.clock.lock().hear(UnixMillis(clock_ms), age, self.now());
+        self.clock.lock().hear(UnixMillis(clock_ms), age, self.machine.monotonic());
     }
 
     /// An answer named this tag.
@@ -55,17 +58,17 @@ impl Heard {
 
     /// The cluster's time, if a node has told it.
     pub(crate) fn cluster_time(&self) -> Option<UnixMillis> {
-        self.clock.lock().read(self.now())
+        self.clock.lock().read(self.machine.monotonic())
     }
 
     /// A tag for a new write, if a node has told the time.
     pub(crate) fn next_tag(&self) -> Option<Tag> {
-        self.clock.lock().tick(self.now(), self.writer)
+        self.clock.lock().tick(self.machine.monotonic(), self.writer)
     }
 
     /// A tag from `lag` ago that is larger than `seen`, if a node has told the time.
     pub(crate) fn past_tag(&self, lag: Duration, seen: Option<Tag>) -> Option<Tag> {
-        self.clock.lock().past(self.now(), lag, seen, self.writer)
+        self.clock.lock().past(self.machine.monotonic(), lag, seen, self.writer)
     }
 
     /// Whether a node of this cluster may be talked to. The first one that has a ring decides which cluster it is;

@@ -49,6 +49,7 @@ pub mod clock;
 pub mod cluster_time;
 mod complaints;
 pub mod config;
+mod deadline;
 pub mod env;
 #[cfg(feature = "gossip")]
 pub mod gossip;
@@ -65,6 +66,8 @@ mod wish;
 pub use budget::Budget;
 pub use clock::HybridClock;
 pub use cluster_time::ClusterTime;
+#[doc(hidden)]
+pub use deadline::Deadline;
 pub use env::{Clock, Env, Seed, StateError, StateFile};
 #[doc(hidden)]
 pub use lateness::Lateness;

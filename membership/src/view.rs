@@ -3,7 +3,7 @@
 use crate::complaints::{self, Complaints};
 use crate::key_rates::KeyRates;
 use crate::node_info::NodeInfo;
-use crate::{Wish, ring};
+use crate::{Deadline, Wish, env::SystemClock, ring};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use shoal_proto::types::{
@@ -38,7 +38,7 @@ pub struct ClusterView {
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     wishes: BTreeMap<NodeId, Wish>,
-    lease_end: Option<Instant>,
+    lease_end: Option<Deadline>,
 }
 
 /// A member of the ring with what this node knows of it.
@@ -121,7 +121,7 @@ impl ClusterView {
     #[must_use]
     #[inline]
     pub fn is_isolated(&self) -> bool {
-        self.lease_end.is_some_and(|end| Instant::now() >= end)
+        self.lease_end.as_ref().is_some_and(Deadline::has_passed)
     }
 
     /// The vnode of a key; `None` before there is a ring.
@@ -308,7 +308,7 @@ struct Facts {
     /// It is to own some that it does not own yet.
     awaits_seat: bool,
     wishes: BTreeMap<NodeId, Wish>,
-    lease_end: Option<Instant>,
+    lease_end: Option<Deadline>,
 }
 
 impl Cluster {
@@ -552,8 +552,15 @@ impl Cluster {
 
     /// Sets when this node begins to count as [isolated](ClusterView::is_isolated); `None` if it needs no lease.
     #[doc(hidden)]
+    pub fn hold_lease(&self, end: Option<Deadline>) {
+        self.change(|facts| std::mem::replace(&mut facts.lease_end, end) != facts.lease_end);
+    }
+
+    /// The same by the machine's clock.
+    #[doc(hidden)]
     pub fn set_lease(&self, end: Option<Instant>) {
-        self.change(|facts| std::mem::replace(&mut facts.lease_end, end) != end);
+        let left = end.map(|end| end.saturating_duration_since(Instant::now()));
+        self.hold_lease(left.map(|left| Deadline::after(left, Arc::new(SystemClock::default()))));
     }
 
     /// Ends the lease now, or does without one. Returns whether that is news.
@@ -635,7 +642,7 @@ impl Facts {
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),
             wishes: self.wishes.clone(),
-            lease_end: self.lease_end,
+            lease_end: self.lease_end.clone(),
         }
     }
 }

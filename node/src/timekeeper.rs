@@ -2,7 +2,7 @@
 //!
 //! Once a second each node asks the members for their time (`ReadClock`). A reading counts as taken half-way between question
 //! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count. The node approaches the median
-//! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as after a sleep, it sets its time
+//! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as in a virtual machine that was paused, it sets its time
 //! at once.
 //!
 //! A node that starts takes the time of any member that knows it. If none does, the first member in the ring record begins with

@@ -59,6 +59,8 @@ const FIRST: Duration = Duration::from_secs(4);
 /// The median of the members' cluster times is the truth, so a minority that lies moves nobody. A node that knows no time
 /// yet takes that of whoever does. Where nobody does, after all have started at once, the first member that has heard a
 /// majority begins with the median of their wall clocks.
+///
+/// If the times are split evenly, the later one wins: a clock may stand still while its virtual machine is paused, but hardly leaps ahead.
 #[must_use]
 pub fn judge(standing: &Standing<'_>) -> Judgement {
     let Standing { me, asked, samples, own_ahead_us, .. } = *standing;
@@ -66,12 +68,12 @@ pub fn judge(standing: &Standing<'_>) -> Judgement {
     let trusted = samples.iter().filter(|sample| sample.trusted).map(|sample| sample.ahead_us);
     let times: Vec<i64> = trusted.chain(mine).collect();
     let Some(own) = own_ahead_us else {
-        return median(times).map_or_else(|| found(standing), Judgement::Adopt);
+        return median(times, i64::max).map_or_else(|| found(standing), Judgement::Adopt);
     };
     if times.len() < majority(asked + usize::from(me.is_some())) {
         return Judgement::Keep;
     }
-    let Some(median) = median(times) else { return Judgement::Keep };
+    let Some(median) = median(times, i64::max) else { return Judgement::Keep };
     let error = median.saturating_sub(own);
     if u128::from(error.unsigned_abs()) > DISAGREEMENT.as_micros() {
         Judgement::Step(median)
@@ -89,7 +91,7 @@ fn found(standing: &Standing<'_>) -> Judgement {
         || (walls.len() >= majority(asked + 1) && waited >= ALL)
         || patience.is_some_and(|patience| waited >= patience);
     let is_first = samples.iter().all(|sample| sample.member > me);
-    match median(walls) {
+    match median(walls, i64::min) {
         Some(median) if enough && (is_first || waited >= FIRST) => Judgement::Found(median),
         _ => Judgement::Keep,
     }
@@ -100,13 +102,15 @@ fn majority(of: usize) -> usize {
 }
 
 /// The value in the middle. Of an even number the middle of two, or time would be lost with every round that chooses the
-/// lower; where those two disagree the smaller, so that each of two clocks chooses the same.
-fn median(mut values: Vec<i64>) -> Option<i64> {
+/// lower; where those two disagree, `choose` picks one, so that each of two clocks comes to the same.
+fn median(mut values: Vec<i64>, choose: fn(i64, i64) -> i64) -> Option<i64> {
     values.sort_unstable();
     let (lower, upper) = (values.get(values.len().checked_sub(1)? / 2)?, values.get(values.len() / 2)?);
     let apart = upper.abs_diff(*lower);
-    let halfway = if u128::from(apart) > DISAGREEMENT.as_micros() { 0 } else { apart / 2 };
-    lower.checked_add_unsigned(halfway)
+    if u128::from(apart) > DISAGREEMENT.as_micros() {
+        return Some(choose(*lower, *upper));
+    }
+    lower.checked_add_unsigned(apart / 2)
 }
 
 #[cfg(test)]
@@ -210,8 +214,8 @@ mod tests {
         assert_eq!(at(0, &[HOUR_US], 4), Judgement::Keep);
         assert_eq!(at(0, &[300], 1), Judgement::Slew(150));
         assert_eq!(at(300, &[0], 1), Judgement::Slew(-150));
-        // Of two that disagree, both choose the same.
-        assert_eq!(at(0, &[HOUR_US], 1), Judgement::Slew(0));
-        assert_eq!(at(HOUR_US, &[0], 1), Judgement::Step(0));
+        // Of two that disagree, the one that has stood still follows the other.
+        assert_eq!(at(0, &[HOUR_US], 1), Judgement::Step(HOUR_US));
+        assert_eq!(at(HOUR_US, &[0], 1), Judgement::Slew(0));
     }
 }

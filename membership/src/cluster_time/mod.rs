@@ -9,7 +9,7 @@ mod slew;
 pub use judge::{DISAGREEMENT, Judgement, Sample, Standing, judge};
 pub use slew::Slew;
 
-use crate::env::Clock;
+use crate::{Deadline, env::Clock};
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard};
 use shoal_proto::types::UnixMillis;
 use std::{
@@ -81,6 +81,13 @@ impl ClusterTime {
     #[must_use]
     pub fn monotonic(&self) -> Duration {
         self.clock.monotonic()
+    }
+
+    /// The moment at which `time` has passed on the node's monotonic clock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deadline(&self, time: Duration) -> Deadline {
+        Deadline::after(time, self.clock.clone())
     }
 
     /// How far the cluster's time must be ahead of the node's monotonic clock by its wall clock, in microseconds.

@@ -1,28 +1,28 @@
 use shoal_proto::types::UnixMillis;
 use std::{
     sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
+use system::{Moment, now};
 
 /// One node's clocks. Injected, because a simulator's single clock cannot be skewed per node.
 pub trait Clock: Send + Sync + 'static {
     /// What the wall clock reads now. May jump either way.
     fn wall(&self) -> UnixMillis;
 
-    /// The time since any fixed moment. Never jumps, but may run a little too fast or too slow.
+    /// The time since any fixed moment, sleep included. Nobody sets it, but it may run a little too fast or too slow.
     fn monotonic(&self) -> Duration;
 }
 
 /// The machine's clocks.
 #[derive(Debug, Clone, Copy)]
 pub struct SystemClock {
-    started: Instant,
+    started: Moment,
 }
 
 impl Default for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "the one place that reads the machine's clocks")]
     fn default() -> Self {
-        Self { started: Instant::now() }
+        Self { started: now() }
     }
 }
 
@@ -34,7 +34,35 @@ impl Clock for SystemClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.started.elapsed()
+        now() - self.started
+    }
+}
+
+/// `Instant` stands still while these systems are suspended, so TTLs and leases would outlast a sleep.
+#[cfg(all(any(target_os = "linux", target_os = "macos"), not(madsim)))]
+mod system {
+    use rustix::time::{ClockId, clock_gettime};
+
+    #[cfg(target_os = "linux")]
+    const WITH_SLEEP: ClockId = ClockId::Boottime;
+    #[cfg(target_os = "macos")]
+    const WITH_SLEEP: ClockId = ClockId::Monotonic;
+
+    pub(super) type Moment = std::time::Duration;
+
+    pub(super) fn now() -> Moment {
+        let time = clock_gettime(WITH_SLEEP);
+        Moment::new(time.tv_sec as u64, time.tv_nsec as u32)
+    }
+}
+
+#[cfg(not(all(any(target_os = "linux", target_os = "macos"), not(madsim))))]
+mod system {
+    pub(super) type Moment = std::time::Instant;
+
+    #[expect(clippy::disallowed_methods, reason = "the one place that reads the machine's clocks")]
+    pub(super) fn now() -> Moment {
+        Moment::now()
     }
 }
 

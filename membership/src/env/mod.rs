@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// One node's clocks, randomness and files.
 #[derive(Clone)]
 pub struct Env {
-    /// What the cluster's time is made from, and nothing else; timeouts use tokio's clock.
+    /// What the cluster's time and leases are made from; timeouts use tokio's clock.
     pub clock: Arc<dyn Clock>,
     /// Where all of the node's random streams start.
     pub seed: Seed,

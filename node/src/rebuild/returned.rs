@@ -87,7 +87,7 @@ impl Rebuild {
 /// Has the node fall behind whenever it is back in touch with members that have gone on without it.
 pub(super) async fn watch(local: &LocalReplica) -> Infallible {
     // A start has nothing to catch up on, or knows that it has.
-    let mut in_touch: Option<Instant> = None;
+    let mut in_touch = None;
     loop {
         tokio::time::sleep(LOOK).await;
         let view = local.cluster.view();
@@ -95,7 +95,7 @@ pub(super) async fn watch(local: &LocalReplica) -> Infallible {
         if 2 * living.len() <= view.members().len() {
             continue;
         }
-        let was_away = in_touch.replace(Instant::now()).is_some_and(|at| at.elapsed() > AWAY);
+        let was_away = in_touch.replace(local.time.deadline(AWAY)).is_some_and(|until| until.has_passed());
         if was_away && living.iter().any(|member| *member != me && view.is_ready(*member)) {
             local.vnodes.fall_behind();
             local.cluster.set_ready(false);

@@ -20,11 +20,11 @@
 
 use super::{RingLedger, ask_voters};
 use crate::{mutant, replica::Replicas};
-use shoal_membership::hooks::sometimes;
+use shoal_membership::{Deadline, hooks::sometimes};
 use shoal_peer::message::{PeerError, RenewLease, RevokeLeases};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// How long voters have to answer, and the pause before they are asked again.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,26 +35,31 @@ pub(super) const SHORT: Duration = Duration::from_secs(5);
 /// Renews the lease for ever, and publishes its end.
 pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
     let length = length.min(Duration::from_millis(u32::MAX.into()));
-    let (cluster, mut end, mut had_lapsed) = (&replicas.local.cluster, Instant::now() + SHORT, false);
+    let (cluster, time) = (&replicas.local.cluster, &replicas.local.time);
+    let (mut end, mut had_lapsed) = (time.deadline(SHORT), false);
     loop {
-        let (view, asked) = (cluster.view(), Instant::now());
+        let (view, next_end) = (cluster.view(), time.deadline(length));
         let record = view.record().filter(|record| is_needed(record));
-        let publish = |end| cluster.set_lease(record.map(|_| end));
-        publish(end);
+        let publish = |end: &Deadline| cluster.hold_lease(record.map(|_| end.clone()));
+        publish(&end);
         let is_renewed = match record {
             Some(record) => renew(replicas, record, length).await,
             None => true,
         };
         if is_renewed {
-            end = asked + length;
-            publish(end);
+            end = next_end;
+            publish(&end);
         }
         let has_lapsed = cluster.view().is_isolated();
         if std::mem::replace(&mut had_lapsed, has_lapsed) != has_lapsed {
             log(has_lapsed);
         }
         // An isolated node or a new one has to notice a change soon.
-        sleep(if is_renewed && view.record().is_some() { length / 4 } else { RETRY }).await;
+        let renewal = time.deadline(if is_renewed && view.record().is_some() { length / 4 } else { RETRY });
+        // One long timer would stand still while the machine sleeps.
+        while !renewal.has_passed() {
+            sleep(RETRY).await;
+        }
     }
 }
 

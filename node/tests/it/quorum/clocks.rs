@@ -135,3 +135,24 @@ async fn writes_settle_after_a_flush_under_a_clock_that_was_corrected_since() {
     let is_settled = async || local.store.watermarks(vnode).settled.is_some_and(|it| it.millis() >= written);
     eventually("the write is settled", is_settled).await;
 }
+
+/// On one thread, so that no node runs between the sleep and the look at its lease.
+#[tokio::test]
+async fn a_sleep_ends_ttls_and_leases_and_the_nodes_renew_theirs_at_once() {
+    let cluster = TestCluster::start_with(5, |config| {
+        for_edits(config);
+        config.dead_node_grace = Duration::from_secs(900);
+    })
+    .await;
+    let is_isolated = || cluster.node(0).local().cluster.view().is_isolated();
+    let client = &mut cluster.connect(0).await;
+    eventually("it is stored", async || ask(client, "CL ALL SET token v EX 1800").await == "OK").await;
+    eventually("a sleep ends the lease, once there is one", async || {
+        for node in &cluster.nodes {
+            node.clock.slept_ms.fetch_add(HOUR_MS.unsigned_abs(), Ordering::SeqCst);
+        }
+        is_isolated()
+    })
+    .await;
+    eventually("the key has expired", async || ask(client, "CL QUORUM GET token").await == "nil").await;
+}

@@ -23,7 +23,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -47,6 +47,8 @@ pub(crate) struct TestNode {
 pub(crate) struct WrongClock {
     system: SystemClock,
     pub(crate) ahead_ms: AtomicI64,
+    /// Time that has passed on the monotonic clock, and on no timer.
+    pub(crate) slept_ms: AtomicU64,
 }
 
 impl Clock for WrongClock {
@@ -55,7 +57,7 @@ impl Clock for WrongClock {
     }
 
     fn monotonic(&self) -> Duration {
-        self.system.monotonic()
+        self.system.monotonic() + Duration::from_millis(self.slept_ms.load(Ordering::SeqCst))
     }
 }
 
