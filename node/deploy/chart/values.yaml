@@ -36,6 +36,9 @@ tlsSecret: ""
 
 # The label of Kubernetes nodes that names their zone. Reading it takes a ClusterRole; "" needs none and ignores zones.
 zoneLabel: topology.kubernetes.io/zone
+# The Service leads clients to ready pods of their own zone, if there are any. "" spreads them over all pods, which is better if most
+# clients run in one zone. It takes effect from Kubernetes 1.31 on.
+trafficDistribution: PreferClose
 clusterDomain: cluster.local
 # Whether the primary addresses of pods are IPv6.
 ipv6: false

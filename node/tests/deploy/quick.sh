@@ -127,6 +127,9 @@ everything=(--set 'monitoring.serviceMonitor=true,monitoring.alerts=true,monitor
 expect 0 ' 0 chart.* failed' helm lint --strict "shoal-$version.tgz" "${everything[@]}"
 expect 0 'alert: ShoalNodeNotReady' render "${everything[@]}"
 expect 0 'shoal.json: .*shoal_requests_total' render "${everything[@]}"
+expect 0 'trafficDistribution: PreferClose' render
+expect 0 'name: grpc, port: 7381, appProtocol: tcp' render
+expect 0 'name: http, port: 7380, appProtocol: https' render "${everything[@]}"
 expect 0 'default \(write\), metrics \(read\)' check_pod 10.0.0.1
 expect 0 '^max_memory +100000000 ' check_pod fd00::1 --values - <<<'{ipv6: true, settings: {max_memory: 100000000}}'
 expect 0 'image: "shoal:20261226"' render --values - <<<'image: {tag: 20261226}'

@@ -19,6 +19,8 @@ impl Links {
             view.members().iter().map(|member| Some(peers.get(&member.node_id)?.links.clone())).collect();
         let zones = || view.record().into_iter().flat_map(|record| record.members()).map(|it| &it.zone);
         let own = view.my_index().and_then(|me| zones().nth(me.into()));
+        // A gateway is in no record.
+        let own = own.or_else(|| view.nodes().get(view.me()).map(|me| &me.zone));
         let near = zones().map(|zone| Some(zone) == own).collect();
         Arc::new(Self { view, members, near })
     }
@@ -60,5 +62,22 @@ impl Peers {
         let links = Links::new(view.clone(), &peers);
         self.by_owner.store(links.clone());
         Guard::from_inner(links)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{cluster_of, node_id};
+    use shoal_membership::{Cluster, NodeInfo};
+
+    #[test]
+    fn a_gateway_knows_which_members_are_in_its_zone() {
+        let member = cluster_of(3, 3, 8);
+        for (zone, is_near) in [(member.me().zone, true), ("far".into(), false)] {
+            let gateway = Cluster::new(NodeInfo { node_id: node_id(3), zone, ..member.me() });
+            gateway.publish_record(member.view().record().unwrap().clone());
+            assert_eq!(Links::new(gateway.view(), &BTreeMap::new()).is_near(0), is_near);
+        }
     }
 }

@@ -133,6 +133,7 @@ const SECTIONS: [Section; 9] = [
 ];
 
 fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Lines {
+    let me = status.nodes.iter().find(|node| node.info.node_id == status.me);
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", mode.name().into()),
@@ -140,6 +141,7 @@ fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Line
         ("arch_bits", usize::BITS.to_string()),
         ("io_uring", if frontend.has_io_uring { "yes" } else { "no" }.into()),
         ("node_id", status.me.to_string()),
+        ("availability_zone", me.map(|me| me.info.zone.clone()).unwrap_or_default()),
         ("tcp_port", frontend.port(*mode).to_string()),
         ("server_time_usec", (frontend.backend.now().0 * 1000).to_string()),
         ("uptime_in_seconds", (stats.uptime_ms / 1000).to_string()),
