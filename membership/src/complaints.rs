@@ -17,18 +17,15 @@ pub(crate) fn of(slow: &BTreeSet<NodeId>, undialled: &BTreeSet<NodeId>) -> Compl
     undialled.iter().map(undialled_hash).chain(slow.iter().map(hash)).take(MAX_COMPLAINTS).collect()
 }
 
-/// For each of the `members`, the first living one that cannot dial it.
-pub(crate) fn undialled_by(
-    members: &[MemberView],
-    by_node: &BTreeMap<NodeId, Complaints>,
-) -> Vec<Option<u16>> {
+/// For each of the `members`, the living ones that cannot dial it.
+pub(crate) fn undialled_by(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<Vec<u16>> {
     let living = (0..).zip(members).filter(|(_, member)| member.live);
     let heard = Vec::from_iter(living.filter_map(|(index, it)| Some((index, by_node.get(&it.node_id)?))));
-    let first = |member: &MemberView| {
+    let callers = |member: &MemberView| {
         let hash = undialled_hash(&member.node_id);
-        heard.iter().find(|(_, complaints)| complaints.contains(&hash)).map(|(index, _)| *index)
+        heard.iter().filter(|(_, complaints)| complaints.contains(&hash)).map(|(index, _)| *index).collect()
     };
-    members.iter().map(first).collect()
+    members.iter().map(callers).collect()
 }
 
 /// For each of the `members`, whether it lives and at least half of the other living ones complain of it.

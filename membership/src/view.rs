@@ -34,7 +34,7 @@ pub struct ClusterView {
     /// The same.
     slow: Vec<bool>,
     /// Parallel to the members, too.
-    undialled_by: Vec<Option<u16>>,
+    undialled_by: Vec<Vec<u16>>,
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     wishes: BTreeMap<NodeId, Wish>,
@@ -156,7 +156,14 @@ impl ClusterView {
     #[doc(hidden)]
     #[must_use]
     pub fn undialled_by(&self, index: u16) -> Option<u16> {
-        self.undialled_by[usize::from(index)]
+        self.undialled_by[usize::from(index)].first().copied()
+    }
+
+    /// Whether `caller` is such a member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_undialled_by(&self, index: u16, caller: u16) -> bool {
+        self.undialled_by[usize::from(index)].contains(&caller)
     }
 
     /// The members that are worth asking.

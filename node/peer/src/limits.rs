@@ -32,8 +32,10 @@ pub const PEER_CALLS: usize = 4;
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
 /// Peer streams that have still to prove themselves at the same time; further ones are refused and tried again.
 pub const UNPROVEN_PEERS: usize = 256;
-/// Bytes on one of them; a handshake takes less than a thousand.
+/// Bytes on one of them; a handshake takes less than a thousand, and its padding.
 pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
+/// The padding of the last message of a handshake. It fills a jumbo frame.
+pub const HANDSHAKE_PADDING_BYTES: usize = 9_000;
 /// How soon the same complaint is logged again.
 pub const LOGGED_AGAIN: Duration = Duration::from_secs(30);
 

@@ -271,7 +271,8 @@ impl Server {
         // Before the peer is told, so that its first batch is not taken for more of the handshake.
         given.give();
         reader.trust();
-        greet(writer, link_response::Body::Welcome(wire::Welcome {})).await?;
+        let welcome = LinkResponse { body: Some(link_response::Body::Welcome(wire::Welcome {})) };
+        writer.end_handshake(welcome).await.map_err(|_| HandshakeError::Broken("hung up"))?;
         Ok((peer, proven))
     }
 

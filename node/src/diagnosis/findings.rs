@@ -97,7 +97,7 @@ fn from_outside(node: &Node, is_available: bool) -> Option<Finding<'_>> {
         (Some(by), _) => (
             Kind::Undialled,
             format!("runs, but {by} cannot dial its gRPC port{why}"),
-            "Correct the firewall, its certificate or its advertise_grpc, which `shoal check-config` shows"
+            "Correct the firewall or the network, its certificate or its advertise_grpc, which `shoal check-config` shows"
                 .into(),
         ),
         (_, false) if error.contains("Connection refused") => {

@@ -7,39 +7,48 @@ use shoal_membership::{ClusterView, ring::change::meets_every_quorum};
 use shoal_proto::types::{Consistency, Member, Vnode};
 use std::collections::BTreeSet;
 
-/// The members that this node reaches, and that every other living member can dial.
-pub(super) fn reachable(view: &ClusterView) -> BTreeSet<u16> {
-    view.living().into_iter().filter(|member| view.undialled_by(*member).is_none()).collect()
-}
-
-/// The reachable members whose answers count.
-fn usable(view: &ClusterView) -> BTreeSet<u16> {
+/// Those of the `reached` members whose answers count.
+fn usable(view: &ClusterView, reached: BTreeSet<u16>) -> BTreeSet<u16> {
     let votes = |member: &u16| {
         let member = view.member(*member);
         let gossiped = view.nodes().get(&member.node_id);
         // Gossip may still tell of a generation whose memory is gone.
         !member.left_behind && gossiped.is_some_and(|node| node.ready && node.generation >= member.generation)
     };
-    reachable(view).into_iter().filter(votes).collect()
+    reached.into_iter().filter(votes).collect()
 }
 
 /// See [`crate::admin::ClusterInfo::keys_without_quorum`].
 pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
-    if view.is_isolated() { 1.0 } else { share_without_quorum(view, &usable(view)) }
+    keys_without_quorum_among(view, view.living())
+}
+
+/// The same if this node has `reached` these members.
+pub(super) fn keys_without_quorum_among(view: &ClusterView, reached: BTreeSet<u16>) -> f64 {
+    if view.is_isolated() { 1.0 } else { share_without_quorum(view, &usable(view, reached)) }
 }
 
 /// The share of the vnodes of which `members` hold no quorum. While owners change, a write needs one before and after.
+///
+/// Any owner among them may lead an edit, so each must be able to dial a quorum. One broken link leaves both its ends one.
 pub(super) fn share_without_quorum(view: &ClusterView, members: &BTreeSet<u16>) -> f64 {
     let Some(vnodes) = view.record().map(|record| record.table().vnodes()) else { return 0.0 };
     let sets = if mutant::active("check_one_owner_set") { 1 } else { usize::MAX };
-    let lacks_quorum =
-        |vnode: &Vnode| view.owner_sets(*vnode).take(sets).any(|set| !has_quorum(set, members));
+    let lacks_quorum = |vnode: &Vnode| {
+        let serves = |caller: Option<u16>| {
+            let answers = |owner: &u16| {
+                members.contains(owner) && caller.is_none_or(|caller| !view.is_undialled_by(*owner, caller))
+            };
+            view.owner_sets(*vnode).take(sets).all(|set| has_quorum(set, answers))
+        };
+        let leaders = view.owners(*vnode).iter().copied().filter(|owner| members.contains(owner));
+        !leaders.map(Some).chain([view.my_index()]).all(serves)
+    };
     (0..vnodes).map(Vnode).filter(lacks_quorum).count() as f64 / f64::from(vnodes)
 }
 
-fn has_quorum(owners: &[u16], members: &BTreeSet<u16>) -> bool {
-    owners.iter().filter(|owner| members.contains(owner)).count()
-        >= Consistency::Quorum.required(owners.len())
+fn has_quorum(owners: &[u16], answers: impl Fn(&u16) -> bool) -> bool {
+    owners.iter().filter(|owner| answers(owner)).count() >= Consistency::Quorum.required(owners.len())
 }
 
 /// The risk to acknowledged edits that no other owner has stored, although they have had the time.
@@ -59,12 +68,15 @@ pub(super) fn stop_risk(view: &ClusterView, stops: impl Fn(&Member) -> bool) -> 
     if record.handover().is_some() && staying.len() < record.members().len() {
         return Some(StopRisk::Changing);
     }
-    let usable = &usable(view) & &staying;
+    let mut usable = usable(view, &view.living() & &staying);
+    // A stop must leave a quorum to the requests of every member.
+    usable.retain(|member| view.undialled_by(*member).is_none());
     // Half of an even number of owners hold everything, and are no quorum. That must do only where no more stay.
     let is_safe = |owners: &[u16]| {
         owners.iter().all(|owner| staying.contains(owner))
             || (meets_every_quorum(owners, &usable)
-                && has_quorum(owners, &usable) == has_quorum(owners, &staying))
+                && has_quorum(owners, |it| usable.contains(it))
+                    == has_quorum(owners, |it| staying.contains(it)))
     };
     match record.table().rows().filter(|owners| !is_safe(owners)).count() as u32 {
         0 => None,

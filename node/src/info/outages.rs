@@ -1,6 +1,6 @@
 //! Logs which members are down or slow, and how many keys that leaves without a quorum.
 
-use super::checks::{keys_without_quorum, reachable, share_without_quorum};
+use super::checks::{keys_without_quorum, share_without_quorum};
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
 use std::{
@@ -89,7 +89,7 @@ impl Outages {
         self.was_whole |= view.record().is_some() && share == 0.0;
         match (members_down > 0 || self.share > 0.0, self.was_whole) {
             (false, _) => 0.0,
-            (true, false) => share_without_quorum(view, &reachable(view)),
+            (true, false) => share_without_quorum(view, &view.living()),
             (true, true) => share,
         }
     }

@@ -132,7 +132,8 @@ impl Peers {
                 (node.clone(), peer.links.operations.iter().filter_map(|link| link.take_delay()).min())
             };
             let delays = self.peers.read().iter().map(sample).collect();
-            self.cluster.set_complaints(&slowness.judge(&delays), &undialled.judge(&self.cluster.view()));
+            let undialled = undialled.judge(&self.cluster.view(), |node| self.dial_error(node).is_some());
+            self.cluster.set_complaints(&slowness.judge(&delays), &undialled);
         }
     }
 

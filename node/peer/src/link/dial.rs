@@ -136,15 +136,16 @@ impl Dialler {
                     () = &mut rested => break,
                     () = &mut wanted, if !is_refused => break,
                 };
+                let mut on_timeout = LinkError::ConnectTimeout;
                 let greeted = match connected {
                     Ok((address, socket)) => {
                         connecting.clear();
                         secrets.mark_unchanged();
-                        timeout(CONNECT, caller.greet(&address, socket, rng)).await
+                        timeout(CONNECT, caller.greet(&address, socket, rng, &mut on_timeout)).await
                     }
                     Err(error) => Ok(Err(error)),
                 };
-                match greeted.unwrap_or(Err(LinkError::ConnectTimeout)) {
+                match greeted.unwrap_or(Err(on_timeout)) {
                     Ok(stream) => return stream,
                     Err(error) => {
                         is_refused |= error.is_refusal();
@@ -183,15 +184,16 @@ impl Caller {
         address: &str,
         socket: Box<dyn Socket>,
         rng: &mut StdRng,
+        on_timeout: &mut LinkError,
     ) -> Result<Stream, LinkError> {
-        match self.shake_hands(stream::frames(socket), rng).await {
+        match self.shake_hands(stream::frames(socket), rng, on_timeout).await {
             Err(LinkError::Stream(StreamError::NoFrames)) => {}
             greeted => return greeted,
         }
-        let grpc = self.shake_hands(self.open_call(address).await?, rng).await?;
+        let grpc = self.shake_hands(self.open_call(address).await?, rng, on_timeout).await?;
         // The peer may have started between the two attempts.
         let socket = self.connect.socket(address).await?;
-        self.shake_hands(stream::frames(socket), rng).await.or_else(|error| {
+        self.shake_hands(stream::frames(socket), rng, on_timeout).await.or_else(|error| {
             let peer = &self.target;
             tracing::warn!(target: LOG, %peer, %error, "peer link falls back to gRPC, which is slower: a proxy may block frames");
             Ok(grpc)
@@ -208,11 +210,12 @@ impl Caller {
         Ok(stream::grpc(inbound, sender))
     }
 
-    /// Has both sides prove themselves.
+    /// Has both sides prove themselves. `on_timeout` says what it means if the peer falls silent now.
     async fn shake_hands(
         &self,
         (mut reader, mut writer): Ends,
         rng: &mut StdRng,
+        on_timeout: &mut LinkError,
     ) -> Result<Stream, LinkError> {
         let mut nonce = [0; NONCE_BYTES];
         rng.fill_bytes(&mut nonce);
@@ -227,7 +230,10 @@ impl Caller {
         let (proof, proven) = self.identity.answer(&hello, &challenge)?;
         self.identity.check_incarnation(&self.cluster, &self.target, challenge.generation)?;
         let proof = link_request::Body::Proof(wire::Proof { proof: proof.into() });
-        writer.greet(LinkRequest { body: Some(proof) }).await?;
+        if writer.has_frames() {
+            *on_timeout = LinkError::LargePacketsLost;
+        }
+        writer.end_handshake(LinkRequest { body: Some(proof) }).await?;
         match reader.next().await? {
             Message::Handshake(LinkResponse { body: Some(link_response::Body::Welcome(_)) }) => {
                 reader.trust();

@@ -349,6 +349,8 @@ enum LinkError {
     NoAddress,
     #[error("no connection within {CONNECT:?}")]
     ConnectTimeout,
+    #[error("it answers a small message and no large one, so large packets may be lost: check the MTU")]
+    LargePacketsLost,
     #[error(transparent)]
     Connect(#[from] ConnectError),
     #[error(transparent)]

@@ -25,6 +25,8 @@ const HANDSHAKE: u8 = 0;
 const ONE: u8 = 1;
 const BATCH: u8 = 2;
 const ATOMIC: u8 = 3;
+/// No message of the handshake has this field, so every release skips it.
+const PADDING_FIELD: u32 = 2_047;
 const HEAD_BYTES: usize = 5;
 const BATCH_HEAD_BYTES: usize = 12;
 /// The least room for a read.
@@ -118,6 +120,17 @@ impl FrameWriter {
 
     pub(super) fn push_handshake(&mut self, message: &impl prost::Message) {
         self.push_message(HANDSHAKE, message);
+    }
+
+    pub(super) fn push_padded_handshake(&mut self, message: &impl prost::Message) {
+        let mut body = message.encode_to_vec();
+        prost::encoding::bytes::encode(
+            PADDING_FIELD,
+            &vec![0_u8; limits::HANDSHAKE_PADDING_BYTES],
+            &mut body,
+        );
+        self.begin(HANDSHAKE, body.len());
+        self.buffer.put_slice(&body);
     }
 
     pub(super) fn push_one(&mut self, message: &impl prost::Message) {

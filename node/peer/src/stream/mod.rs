@@ -148,6 +148,14 @@ impl<E: Envelope> Writer<E> {
         self.flush().await
     }
 
+    /// Sends this side's last message of the handshake, in packets of full size. A path that loses those, as with a wrong MTU, would
+    /// answer the pings of each new stream, and store no write.
+    pub(crate) async fn end_handshake(&mut self, message: E) -> Result<(), StreamError> {
+        let Self::Frames(frames) = self else { return self.greet(message).await };
+        frames.push_padded_handshake(&message);
+        self.flush().await
+    }
+
     pub(crate) fn push(&mut self, item: E::Item) {
         match self {
             Self::Frames(frames) => frames.push_one(&item),

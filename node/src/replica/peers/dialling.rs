@@ -25,10 +25,15 @@ const CALLED_AGAIN: Duration = Duration::from_secs(1);
 pub(super) struct Undialled(BTreeMap<NodeId, u8>);
 
 impl Undialled {
-    /// Pure: takes a sample. Returns the members to complain of.
-    pub(super) fn judge(&mut self, view: &ClusterView) -> BTreeSet<NodeId> {
+    /// Pure: takes a sample. A member that this node reaches `has_failed` if its bulk stream cannot be opened. Returns the members to complain of.
+    pub(super) fn judge(
+        &mut self,
+        view: &ClusterView,
+        has_failed: impl Fn(&NodeId) -> bool,
+    ) -> BTreeSet<NodeId> {
         let counted = |node: &NodeId| (node.clone(), self.0.get(node).map_or(1, |it| it.saturating_add(1)));
-        self.0 = unreached(view).map(counted).collect();
+        let reached = view.members().iter().filter(|member| member.live).map(|member| &member.node_id);
+        self.0 = unreached(view).chain(reached.filter(|node| has_failed(node))).map(counted).collect();
         let lasting = self.0.iter().filter(|(_, samples)| **samples >= SAMPLES && !is_at_fault(view));
         lasting.map(|(node, _)| node.clone()).collect()
     }
@@ -48,7 +53,7 @@ fn is_at_fault(view: &ClusterView) -> bool {
 impl Peers {
     /// Why the last call to a member has failed, if no stream has stood since.
     pub(crate) fn dial_error(&self, member: &NodeId) -> Option<String> {
-        self.peers.read().get(member)?.links.operations.iter().find_map(|link| link.dial_error())
+        self.peers.read().get(member)?.links.all().find_map(|link| link.dial_error())
     }
 
     /// Dials a member or a gateway. Returns whether nothing stands in its way, and else the last error if there is one yet.
@@ -114,9 +119,9 @@ mod tests {
     fn a_node_complains_of_whom_it_cannot_dial_for_long_unless_that_is_most_members() {
         let (cluster, mut undialled) = (cluster_of(3, 3, 8), Undialled::default());
         cluster.observe_reachable(&node_id(1), false);
-        assert!((1..SAMPLES).all(|_| undialled.judge(&cluster.view()).is_empty()));
-        assert_eq!(undialled.judge(&cluster.view()), [node_id(1)].into());
+        assert!((1..SAMPLES).all(|_| undialled.judge(&cluster.view(), |_| false).is_empty()));
+        assert_eq!(undialled.judge(&cluster.view(), |_| false), [node_id(1)].into());
         cluster.observe_reachable(&node_id(2), false);
-        assert!(undialled.judge(&cluster.view()).is_empty());
+        assert!(undialled.judge(&cluster.view(), |_| false).is_empty());
     }
 }

@@ -1,11 +1,19 @@
-//! A node that gossips, and that no peer can dial.
+//! A node that gossips, and that peers cannot dial.
 
-use crate::support::{
-    child::{diagnosed, run},
-    cluster::{TestCluster, eventually},
-    ports::free,
+use crate::{
+    protocols::databases::check,
+    support::{
+        child::{diagnosed, run},
+        cluster::{TestCluster, eventually, for_edits},
+        ports::free,
+        relay::{self, Fate},
+    },
 };
 use shoal_node::coordinator::RequestOptions;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 /// So many `members`, and gateways up to four nodes. The last tells of a gRPC port on which nobody listens.
 async fn start(members: usize) -> TestCluster {
@@ -51,5 +59,50 @@ async fn no_check_counts_such_a_member_not_even_its_own() {
         eventually("keys lack a quorum", async || cluster.info(node).keys_without_quorum() > 0.0).await;
         let status = run(&["status", "--check", "--node", &grpc], b"").await;
         assert!(status.text().contains("of the keys have no quorum"), "{}", status.text());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_broken_link_leaves_all_keys_a_quorum() {
+    let cluster = TestCluster::start_with(3, for_edits).await;
+    for (end, other) in [(0, 1), (1, 0)] {
+        cluster.node(end).unplug([super::id(&cluster, other)].into());
+    }
+    eventually("both ends complain, and no node sees an outage", async || {
+        let view = cluster.node(2).local().cluster.view();
+        let undialled = view.living().into_iter().filter_map(|member| view.undialled_by(member));
+        undialled.count() == 2 && (0..3).all(|i| cluster.info(i).keys_without_quorum() == 0.0)
+    })
+    .await;
+    diagnosed(cluster.nodes[2].config.listen.grpc, "DEGRADED", "all keys have a quorum").await;
+    assert!(cluster.info(2).stop_risk().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_gets_no_large_packets_is_no_reason_to_stop_another() {
+    let (mut cluster, mtu) =
+        (TestCluster::prepare(3, |config| config.vnodes = 16), Arc::new(AtomicUsize::new(usize::MAX)));
+    let limit = mtu.clone();
+    let fate =
+        move |_, bytes: &[u8]| if bytes.len() > limit.load(Relaxed) { Fate::Lost } else { Fate::Passed };
+    relay::install(&mut cluster.nodes[2].config, fate).await;
+    for i in 0..3 {
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    let client = &mut cluster.connect(0).await;
+    // The second value takes the bulk stream, and leaves the other one intact.
+    for bytes in [4_000, 100_000] {
+        mtu.store(1_400, Relaxed);
+        check(client, &format!("SET key {}", "v".repeat(bytes)), "OK").await;
+        diagnosed(
+            cluster.nodes[0].config.listen.grpc,
+            "cannot dial its gRPC port",
+            "large packets may be lost",
+        )
+        .await;
+        eventually("the third member is needed", async || cluster.info(1).stop_risk().is_some()).await;
+        mtu.store(usize::MAX, Relaxed);
+        eventually("it is not", async || cluster.info(1).stop_risk().is_none()).await;
     }
 }

@@ -2,34 +2,24 @@
 
 use crate::{
     protocols::databases::{ask, check},
-    support::cluster::{TestCluster, eventually, for_edits},
+    support::{
+        cluster::{TestCluster, eventually, for_edits},
+        relay::{self, Fate},
+    },
 };
-use futures::future::try_join;
-use std::{io, net::SocketAddr, time::Duration};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, copy},
-    net::{TcpListener, TcpStream},
-    time::sleep,
-};
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// A stream that carries this word stalls for [`DELAY`].
 const SLOW: &str = "a-slow-value";
 const DELAY: Duration = Duration::from_millis(2_500);
 
-async fn relay(near: TcpStream, target: SocketAddr) -> io::Result<()> {
-    let ((mut from_near, mut to_near), (mut from_far, mut to_far)) =
-        (near.into_split(), TcpStream::connect(target).await?.into_split());
-    let requests = async move {
-        let mut buffer = vec![0; 64 << 10];
-        while let count @ 1.. = from_near.read(&mut buffer).await? {
-            if buffer[..count].windows(SLOW.len()).any(|it| it == SLOW.as_bytes()) {
-                sleep(DELAY).await;
-            }
-            to_far.write_all(&buffer[..count]).await?;
-        }
-        Ok(())
-    };
-    try_join(requests, copy(&mut from_far, &mut to_near)).await.map(drop)
+fn stall_slow_values(_: usize, bytes: &[u8]) -> Fate {
+    if bytes.windows(SLOW.len()).any(|it| it == SLOW.as_bytes()) {
+        Fate::Delayed(DELAY)
+    } else {
+        Fate::Passed
+    }
 }
 
 /// Writes through node 0 to a quick and a slow owner, and reads from the slow one after `pause`.
@@ -38,14 +28,8 @@ async fn read_after_slow_write(bytes: usize, write_timeout: &str, pause: Duratio
         for_edits(config);
         (config.replicas, config.settle_step, config.sampled_reads) = (2, Duration::from_secs(600), 0);
     });
-    let (listener, slow) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), &mut cluster.nodes[1].config);
-    slow.advertise.grpc = listener.local_addr().unwrap().to_string();
-    let (target, slow) = (slow.listen.grpc, slow.node_id.clone());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(relay(stream, target));
-        }
-    });
+    relay::install(&mut cluster.nodes[1].config, stall_slow_values).await;
+    let slow = cluster.nodes[1].config.node_id.clone();
     for node in 0..3 {
         cluster.start_node(node).await;
     }

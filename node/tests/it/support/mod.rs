@@ -7,5 +7,6 @@ pub(crate) mod hosts;
 pub(crate) mod load;
 pub(crate) mod ports;
 pub(crate) mod raw;
+pub(crate) mod relay;
 pub(crate) mod rest_client;
 pub(crate) mod stranger;
