@@ -57,6 +57,14 @@ pub(super) fn services(
         quotas: auth.quotas.clone(),
         tls: config.tls.clone(),
         workers: core.workers.clone(),
+        live: live.clone(),
+        replicas: config.replicas,
+        shared_settings: vec![
+            ("eviction_policy", live.memory_policy().name().into()),
+            ("settle_step", humantime::format_duration(config.settle_step).to_string()),
+            ("dead_node_grace", humantime::format_duration(config.dead_node_grace).to_string()),
+            ("on_loss", format!("{:?}", config.on_loss).to_lowercase()),
+        ],
     }));
     let reporter: Weak<dyn Reporter> = Arc::<NodeFacts>::downgrade(&info);
     let _ = local.reporter.set(reporter);

@@ -1,6 +1,6 @@
 //! What is wrong with each node, and what mends it.
 
-use super::{Facts, Node};
+use super::{Details, Facts, Node, vitals};
 use std::time::Duration;
 
 /// A node's failures count from one request in so many.
@@ -13,14 +13,26 @@ pub(super) enum Kind {
     Undialled,
     Dead,
     Silent,
+    NoGossip,
+    CrashLoop,
+    LostData,
     DiskFailing,
     MemoryFull,
+    RefusedConnections,
+    EvictedConnections,
+    FailedHandshakes,
+    FailedLogins,
+    ForbiddenRequests,
+    OverQuota,
     Slow,
     Notice,
     RefusedSecret,
     RefusedCluster,
     Rebuilding,
     FailedRequests,
+    OtherSettings,
+    Proxied,
+    EarlierLoss,
 }
 
 impl Kind {
@@ -30,14 +42,26 @@ impl Kind {
             Self::Undialled => "undialled",
             Self::Dead => "dead",
             Self::Silent => "silent",
+            Self::NoGossip => "no_gossip",
+            Self::CrashLoop => "crash_loop",
+            Self::LostData => "lost_data",
             Self::DiskFailing => "disk_failing",
             Self::MemoryFull => "memory_full",
+            Self::RefusedConnections => "refused_connections",
+            Self::EvictedConnections => "evicted_connections",
+            Self::FailedHandshakes => "failed_handshakes",
+            Self::FailedLogins => "failed_logins",
+            Self::ForbiddenRequests => "forbidden_requests",
+            Self::OverQuota => "over_quota",
             Self::Slow => "slow",
             Self::Notice => "notice",
             Self::RefusedSecret => "refused_secret",
             Self::RefusedCluster => "refused_cluster",
             Self::Rebuilding => "rebuilding",
             Self::FailedRequests => "failed_requests",
+            Self::OtherSettings => "other_settings",
+            Self::Proxied => "proxied",
+            Self::EarlierLoss => "earlier_loss",
         }
     }
 }
@@ -50,40 +74,57 @@ pub(super) struct Finding<'a> {
     pub(super) remedy: Option<String>,
 }
 
-impl Finding<'_> {
-    /// Neither a stranger's gossip nor a gateway's own trouble harms the keys.
+impl<'a> Finding<'a> {
+    pub(super) fn new(kind: Kind, node: &'a Node, problem: String, remedy: &str) -> Self {
+        Self { kind, node, problem, remedy: Some(remedy.into()) }
+    }
+
+    /// Neither a stranger's gossip nor a gateway's own trouble harms the keys. Clients that fail count at any node.
     pub(super) fn degrades(&self) -> bool {
         match self.kind {
-            Kind::RefusedSecret | Kind::RefusedCluster => false,
-            Kind::FailedRequests => true,
+            Kind::RefusedSecret
+            | Kind::RefusedCluster
+            | Kind::OtherSettings
+            | Kind::Proxied
+            | Kind::EarlierLoss => false,
+            Kind::FailedRequests
+            | Kind::RefusedConnections
+            | Kind::EvictedConnections
+            | Kind::FailedHandshakes
+            | Kind::FailedLogins
+            | Kind::ForbiddenRequests
+            | Kind::OverQuota => true,
             _ => self.node.is_member,
         }
     }
 
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.kind == other.kind && (self.kind != Kind::Notice || self.problem == other.problem)
+        self.kind == other.kind
+            && (!matches!(self.kind, Kind::Notice | Kind::OtherSettings) || self.problem == other.problem)
     }
 }
 
 /// The gravest first. A member can be replaced only while the cluster `is_available`.
-pub(super) fn all(facts: &Facts, is_available: bool) -> Vec<Finding<'_>> {
-    let mut findings = Vec::from_iter(facts.members().filter_map(|node| from_outside(node, is_available)));
+pub(super) fn all<'a>(facts: &'a Facts, details: &Details, is_available: bool) -> Vec<Finding<'a>> {
+    let mut findings =
+        Vec::from_iter(facts.members().filter_map(|node| from_outside(node, details, is_available)));
     let is_alone = !facts.has_ring() && facts.nodes.iter().filter(|node| node.is_live).count() == 1;
     for node in &facts.nodes {
         findings.extend(from_symptoms(node, is_alone));
     }
+    findings.extend(vitals::findings(facts, details));
     findings.sort_by_key(|finding| finding.kind);
     findings
 }
 
 /// What the other nodes see of a member.
-fn from_outside(node: &Node, is_available: bool) -> Option<Finding<'_>> {
+fn from_outside<'a>(node: &'a Node, details: &Details, is_available: bool) -> Option<Finding<'a>> {
     let or_replace = |first: &str| match is_available {
         true => format!("{first}, or start a new node with `shoal serve --replace {}`", node.id),
         false => first.to_owned(),
     };
-    let down = match node.down_for.map(|time| Duration::from_secs(time.as_secs())) {
-        Some(time) => format!("has been down for {}", humantime::format_duration(time)),
+    let down = match node.down_for {
+        Some(time) => format!("has been down for {}", whole_seconds(time)),
         None => "is down".into(),
     };
     let error = node.dial_error.as_deref().unwrap_or_default();
@@ -107,6 +148,11 @@ fn from_outside(node: &Node, is_available: bool) -> Option<Finding<'_>> {
             Kind::Silent,
             format!("{down}: it does not answer{why}, so it may be frozen, stopped or cut off"),
             or_replace("Check its network, and resume or restart it"),
+        ),
+        _ if details.unheard.contains(&node.id) => (
+            Kind::NoGossip,
+            "answers requests, but its gossip does not arrive".into(),
+            "Open the gossip port for UDP both ways, and check advertise_gossip".into(),
         ),
         _ if node.is_slow => (
             Kind::Slow,
@@ -157,9 +203,17 @@ fn from_symptoms(node: &Node, is_alone: bool) -> Vec<Finding<'_>> {
         find(Kind::RefusedCluster, "refuses the gossip of a node of another cluster".into(), Some(remedy));
     }
     let (failed, all) = (symptoms.failed_requests, symptoms.requests.max(symptoms.failed_requests));
-    if failed > 0 && failed >= all.div_ceil(NOTABLE_FAILURES) {
+    if is_notable(failed, all) {
         let remedy = "`shoal top` shows them and their errors";
         find(Kind::FailedRequests, format!("has failed {failed} of its last {all} requests"), Some(remedy));
     }
     findings
+}
+
+pub(super) fn is_notable(failed: u64, all: u64) -> bool {
+    failed > 0 && failed >= all.div_ceil(NOTABLE_FAILURES)
+}
+
+pub(super) fn whole_seconds(time: Duration) -> humantime::FormattedDuration {
+    humantime::format_duration(Duration::from_secs(time.as_secs()))
 }

@@ -2,16 +2,20 @@
 //!
 //! It is public only for the `shoal` command, and no part of the supported API.
 
+mod copies;
 mod findings;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
+mod vitals;
 pub mod wire;
+
+pub(crate) use copies::FewCopies;
 
 use findings::Finding;
 use serde::Serialize;
-use shoal_peer::message::Symptoms;
-use std::{fmt, time::Duration};
+use shoal_peer::message::{Symptoms, Vitals};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The most causes that are told, and the most nodes that one sentence names.
 const CAUSES: usize = 12;
@@ -52,6 +56,16 @@ pub struct Node {
     pub undialled_by: Option<String>,
     /// Empty if it does not tell.
     pub symptoms: Symptoms,
+}
+
+/// What only a node can add to the [`Facts`], which the command also derives from the status of an older release.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// Of each node that tells.
+    pub(crate) vitals: BTreeMap<String, Vitals>,
+    /// The members that answer, and whose gossip does not arrive.
+    pub(crate) unheard: Vec<String>,
+    pub(crate) few_copies: Option<FewCopies>,
 }
 
 /// How a cluster is, and why. Verdicts and kinds are text, so that a command can show those of a later release.
@@ -101,11 +115,12 @@ impl Facts {
         })
     }
 
-    fn failed_requests_ratio(&self) -> f64 {
+    fn failed_requests_ratio(&self, details: &Details) -> f64 {
+        let refused: f64 = details.vitals.values().map(|it| vitals::refused_requests(it) as f64).sum();
         let all: f64 = self.nodes.iter().map(|node| node.symptoms.requests as f64).sum();
         let failed: f64 = self.nodes.iter().map(|node| node.symptoms.failed_requests as f64).sum();
         // A failure is counted before its request is.
-        failed / all.max(failed).max(1.0)
+        (failed + refused) / (all.max(failed) + refused).max(1.0)
     }
 }
 
@@ -113,24 +128,32 @@ impl Diagnosis {
     /// Judges a cluster.
     #[must_use]
     pub fn of(facts: &Facts) -> Self {
+        Self::with_details(facts, &Details::default())
+    }
+
+    pub(crate) fn with_details(facts: &Facts, details: &Details) -> Self {
         let lost_majority = facts.lost_majority();
         let is_available = lost_majority.is_none() && facts.keys_without_quorum == 0.0;
-        let findings = findings::all(facts, is_available);
+        let findings = findings::all(facts, details, is_available);
         let verdict = if !facts.has_ring() {
             "WAITING"
         } else if !is_available {
             "UNAVAILABLE"
-        } else if findings.iter().any(Finding::degrades) {
+        } else if findings.iter().any(Finding::degrades) || details.few_copies.iter().any(FewCopies::degrades)
+        {
             "DEGRADED"
         } else {
             "OK"
         };
-        let causes = findings.chunk_by(Finding::is_like).map(merged);
+        let causes = findings
+            .chunk_by(Finding::is_like)
+            .map(merged)
+            .chain(details.few_copies.iter().map(FewCopies::cause));
         Self {
             verdict: verdict.into(),
             summary: summary(facts),
             causes: lost_majority.into_iter().chain(causes).take(CAUSES).collect(),
-            failed_requests_ratio: facts.failed_requests_ratio(),
+            failed_requests_ratio: facts.failed_requests_ratio(details),
         }
     }
 

@@ -87,3 +87,55 @@ fn different_notices_stay_apart_up_to_a_bound() {
     facts.nodes.iter_mut().for_each(|node| node.symptoms.notice = Some(format!("is {}", node.id)));
     assert_eq!(Diagnosis::of(&facts).causes.len(), CAUSES);
 }
+
+#[test]
+fn vitals_name_their_cause_and_degrade_if_clients_or_keys_suffer() {
+    use crate::test_support::node_id;
+    type Fault = fn(&mut Vitals);
+    let cases: [(Fault, &str); 14] = [
+        (|it| it.refused_connections = 5, "DEGRADED refused_connections n1"),
+        (|it| (it.refused_connections, it.connections) = (5, 501), "OK"),
+        (|it| it.evicted_connections = 5, "DEGRADED evicted_connections n1"),
+        (|it| it.failed_handshakes = 5, "DEGRADED failed_handshakes n1"),
+        (|it| it.failed_logins = 5, "DEGRADED failed_logins n1"),
+        (|it| it.failed_logins = 4, "OK"),
+        (|it| it.forbidden_requests = 5, "DEGRADED forbidden_requests n1"),
+        (|it| it.over_quota = 5, "DEGRADED over_quota n1"),
+        (|it| it.loss = Some((8, Duration::ZERO)), "DEGRADED lost_data n1"),
+        (|it| it.loss = Some((8, Duration::from_secs(600))), "OK earlier_loss n1"),
+        (|it| it.restarts = vec![(node_id(0), 2), (node_id(2), 3)], "DEGRADED crash_loop n2"),
+        (|it| it.proxied = vec![node_id(0)], "OK proxied n1"),
+        (|it| it.settings[0].1 = "stop".into(), "OK other_settings n1"),
+        (|it| it.settings[0].0 = "of_a_later_release".into(), "OK"),
+    ];
+    for (fault, expected) in cases {
+        let usual = Vitals { settings: vec![("on_loss".into(), "reset".into())], ..Vitals::default() };
+        let mut vitals = BTreeMap::from(["n0", "n1", "n2"].map(|id| (id.to_owned(), usual.clone())));
+        fault(vitals.get_mut("n1").unwrap());
+        let Diagnosis { verdict, causes, .. } =
+            Diagnosis::with_details(&healthy(3), &Details { vitals, ..Details::default() });
+        assert_eq!(
+            causes.iter().fold(verdict, |text, it| format!("{text} {} {}", it.kind, names(&it.nodes))),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_member_that_answers_without_gossip_points_to_the_gossip_port() {
+    let lines =
+        Diagnosis::with_details(&healthy(3), &Details { unheard: vec!["n1".into()], ..Details::default() })
+            .lines();
+    assert!(lines[0].starts_with("DEGRADED") && lines[1].contains("gossip port for UDP"), "{lines:?}");
+}
+
+#[test]
+fn few_copies_are_told_unless_an_operator_has_chosen_them() {
+    let degrades = |members, copies| {
+        FewCopies::of(&crate::test_support::view_of(members, copies, 8), 3).map(|it| it.degrades())
+    };
+    assert_eq!(
+        [degrades(1, 1), degrades(2, 1), degrades(3, 2), degrades(3, 3)],
+        [Some(false), None, None, None]
+    );
+}

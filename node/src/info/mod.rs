@@ -4,6 +4,7 @@ mod change;
 mod checks;
 mod databases;
 mod history;
+mod incidents;
 mod notices;
 mod outages;
 mod recent;
@@ -12,6 +13,7 @@ mod survey;
 mod symptoms;
 mod tiers;
 mod traffic;
+mod vitals;
 
 use crate::{
     admin::{
@@ -29,6 +31,7 @@ use crate::{
     region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
     request_log::Samples,
+    runtime_config::RuntimeConfig,
     timekeeper::Timekeeper,
     tls::Tls,
     workers::Workers,
@@ -50,7 +53,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
-use shoal_peer::message::{GetTierStats, Period, Symptoms};
+use shoal_peer::message::{GetTierStats, Period, Symptoms, Vitals};
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -81,6 +84,7 @@ pub(crate) struct NodeFacts {
     gateways: Survey<BTreeMap<NodeId, NodeReport>>,
     tiers: Survey<Vec<(NodeId, TierStats)>>,
     symptoms: Survey<Vec<(NodeId, Symptoms)>>,
+    vitals: Survey<Vec<(NodeId, Vitals)>>,
     traffic: Survey<Vec<(NodeId, Bytes)>>,
     periods: Survey<Vec<(NodeId, Vec<Period>)>>,
 }
@@ -106,6 +110,11 @@ pub(crate) struct Parts {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) workers: Arc<Workers>,
+    pub(crate) live: Arc<RuntimeConfig>,
+    /// The setting. The ring record may have fewer.
+    pub(crate) replicas: usize,
+    /// The settings that are read at the start, and that all members should share.
+    pub(crate) shared_settings: Vec<(&'static str, String)>,
 }
 
 /// How the node has been, as of the last second.
@@ -113,7 +122,9 @@ pub(crate) struct Parts {
 struct Pulse {
     load: Load,
     hot_keys: Vec<HotKey>,
-    recent: recent::Recent,
+    recent: recent::Recent<6>,
+    refusals: recent::Recent<7>,
+    incidents: incidents::Incidents,
     history: history::History,
     samples: Samples,
     down_since: Vec<(NodeId, Duration)>,
@@ -131,6 +142,7 @@ impl NodeFacts {
             gateways: Survey::default(),
             tiers: Survey::default(),
             symptoms: Survey::default(),
+            vitals: Survey::default(),
             traffic: Survey::default(),
             periods: Survey::default(),
         }
@@ -169,10 +181,12 @@ impl NodeFacts {
 
     async fn feel_pulse(&self) -> Infallible {
         let (mut before, mut outages) = (Instant::now(), outages::Outages::default());
+        let mut warnings = notices::Warnings::default();
         loop {
             tokio::time::sleep(PULSE).await;
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
             outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
+            self.warn(&mut warnings, now);
             let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
             self.parts.hot.update(now.duration_since(before));
             self.parts.hot.hashes().into_iter().for_each(|hash| self.parts.local.store.note_hot(hash));
@@ -182,12 +196,19 @@ impl NodeFacts {
                     hot_keys.push(HotKey { key, per_second: 0.0 });
                 }
             }
-            let counts = self.counts();
+            let (counts, refusals) = (self.counts(), self.refusals());
             let (total, passed) = (requests.total(), now.duration_since(before));
             let mut pulse = self.pulse.lock();
             pulse.history.note(self.parts.local.now(), passed, total, || requests.by_level());
             pulse.samples = requests.log().tick(passed);
             pulse.recent.note(counts);
+            pulse.refusals.note(refusals);
+            let lost_vnodes = self.parts.metrics.rebuild_lost_vnodes.get();
+            pulse.incidents.observe(
+                &self.parts.cluster.view(),
+                lost_vnodes,
+                now.duration_since(self.started),
+            );
             pulse.down_since = outages.down_since();
             pulse.load.note(now.duration_since(self.started), total);
             pulse.hot_keys = hot_keys;
@@ -204,6 +225,10 @@ impl NodeFacts {
 impl Reporter for NodeFacts {
     fn symptoms(&self) -> Symptoms {
         self.own_symptoms()
+    }
+
+    fn vitals(&self) -> Vitals {
+        self.own_vitals()
     }
 
     fn encoded_traffic(&self) -> Vec<u8> {
@@ -362,7 +387,7 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn diagnosis(&self) -> BoxFuture<'_, Option<Diagnosis>> {
-        Box::pin(async { Some(Diagnosis::of(&self.facts().await)) })
+        Box::pin(async { Some(self.diagnose().await) })
     }
 
     fn traffic(&self) -> BoxFuture<'_, Vec<NodeTraffic>> {

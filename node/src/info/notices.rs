@@ -1,7 +1,7 @@
 //! What is wrong with a node, with the node as the subject.
 
 use super::{NodeFacts, Parts};
-use crate::limits;
+use crate::{diagnosis::FewCopies, limits, metrics::Connections};
 use shoal_membership::{ClusterView, LogGate};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -11,7 +11,35 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Clients' tags may take a flush a little ahead of the cluster's time.
 const FLUSH_AHEAD: Duration = Duration::from_secs(60);
 
+/// What the log has warned of.
+pub(super) struct Warnings {
+    few_copies: Option<FewCopies>,
+    refused_connections: u64,
+    gate: LogGate,
+}
+
+impl Default for Warnings {
+    fn default() -> Self {
+        Self { few_copies: None, refused_connections: 0, gate: LogGate::new(limits::LOGGED_AGAIN) }
+    }
+}
+
 impl NodeFacts {
+    /// Logs the causes of a diagnosis that no other part logs.
+    pub(super) fn warn(&self, warned: &mut Warnings, now: Instant) {
+        let few_copies =
+            FewCopies::of(&self.parts.cluster.view(), self.parts.replicas).filter(FewCopies::degrades);
+        if few_copies != warned.few_copies {
+            few_copies.iter().for_each(|few| tracing::warn!("{}", few.cause()));
+            warned.few_copies = few_copies;
+        }
+        let refused = self.connections(Connections::refused) - warned.refused_connections;
+        if refused > 0 && warned.gate.pass(now).is_some() {
+            tracing::warn!(refused, "connections refused: too many are open");
+            warned.refused_connections += refused;
+        }
+    }
+
     /// The gravest.
     pub(super) fn first_notice(&self) -> Option<String> {
         let Parts { local, failover, cluster, .. } = &self.parts;

@@ -5,25 +5,27 @@ use std::collections::VecDeque;
 /// At one sample a second: long enough for an operator to ask after an error, and short enough to show that a remedy works.
 const SAMPLES: usize = 30;
 
-/// Requests, failed requests, refused writes, datagrams with another secret and of another cluster, and throttled requests.
-pub(super) type Counts = [u64; 6];
-
-#[derive(Default)]
-pub(super) struct Recent {
-    samples: VecDeque<Counts>,
+pub(super) struct Recent<const N: usize> {
+    samples: VecDeque<[u64; N]>,
     /// The last sample that was dropped.
-    base: Counts,
+    base: [u64; N],
 }
 
-impl Recent {
-    pub(super) fn note(&mut self, counts: Counts) {
+impl<const N: usize> Default for Recent<N> {
+    fn default() -> Self {
+        Self { samples: VecDeque::new(), base: [0; N] }
+    }
+}
+
+impl<const N: usize> Recent<N> {
+    pub(super) fn note(&mut self, counts: [u64; N]) {
         if self.samples.len() == SAMPLES {
-            self.base = self.samples.pop_front().unwrap_or_default();
+            self.base = self.samples.pop_front().unwrap_or(self.base);
         }
         self.samples.push_back(counts);
     }
 
-    pub(super) fn growth(&self, now: Counts) -> Counts {
+    pub(super) fn growth(&self, now: [u64; N]) -> [u64; N] {
         std::array::from_fn(|at| now[at].saturating_sub(self.base[at]))
     }
 }

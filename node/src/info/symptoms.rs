@@ -1,11 +1,13 @@
 //! Gathers the facts of a diagnosis. Other nodes are asked only when an operator asks this one.
 
-use super::{NodeFacts, Parts, recent::Counts, survey::call_each};
+use super::{NodeFacts, Parts, checks::keys_without_quorum_among, survey::call_each};
 use crate::{
     admin::{ClusterInfo as _, NodeStatus},
-    diagnosis::{Facts, Node},
+    diagnosis::{Details, Diagnosis, Facts, FewCopies, Node},
 };
-use shoal_peer::message::{GetSymptoms, Symptoms};
+use futures::future::join;
+use shoal_peer::message::{GetSymptoms, GetVitals, Symptoms};
+use shoal_proto::types::NodeId;
 
 /// Fewer throttled requests are a short burst.
 const NOTABLE_THROTTLING: u64 = 5_000;
@@ -17,7 +19,8 @@ fn overload(throttled: u64, requests: u64) -> Option<String> {
 }
 
 impl NodeFacts {
-    pub(super) fn counts(&self) -> Counts {
+    /// The counts of [`Symptoms`] since the start, and the throttled requests.
+    pub(super) fn counts(&self) -> [u64; 6] {
         let Parts { metrics, local, gossip, .. } = &self.parts;
         let gossip = gossip.snapshot();
         [
@@ -39,12 +42,42 @@ impl NodeFacts {
         Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
     }
 
-    pub(super) async fn facts(&self) -> Facts {
+    pub(super) async fn diagnose(&self) -> Diagnosis {
+        let Parts { cluster, peers, replicas, .. } = &self.parts;
+        let mut unheard = self.linked_without_gossip();
+        let asked = [self.living_others(|_| true), unheard.clone()].concat();
+        let (mut symptoms, mut vitals) = join(
+            self.symptoms.answers(call_each(peers.clone(), asked.clone(), GetSymptoms)),
+            self.vitals.answers(call_each(peers.clone(), asked, GetVitals)),
+        )
+        .await;
+        // The stream to a frozen member stands for a while, too.
+        unheard.retain(|member| symptoms.iter().any(|(node, _)| node == member));
+        let view = cluster.view();
+        symptoms.push((view.me().clone(), self.own_symptoms()));
+        vitals.push((view.me().clone(), self.own_vitals()));
+        let details = Details {
+            vitals: vitals.into_iter().map(|(node, vitals)| (node.to_string(), vitals)).collect(),
+            unheard: unheard.iter().map(NodeId::to_string).collect(),
+            few_copies: FewCopies::of(&view, *replicas),
+        };
+        Diagnosis::with_details(&self.facts(&symptoms, &unheard), &details)
+    }
+
+    /// The members that count as down, although streams to them stand.
+    fn linked_without_gossip(&self) -> Vec<NodeId> {
+        let (view, down) = (self.parts.cluster.view(), self.pulse.lock().down_since.clone());
+        let is_unheard = |member: &NodeId| view.nodes().get(member).is_none_or(|it| !it.live);
+        down.into_iter()
+            .map(|(member, _)| member)
+            .filter(|it| is_unheard(it) && self.parts.peers.is_up(it))
+            .collect()
+    }
+
+    /// The `unheard` members have answered, so requests reach them.
+    fn facts(&self, told: &[(NodeId, Symptoms)], unheard: &[NodeId]) -> Facts {
         let Parts { cluster, peers, .. } = &self.parts;
-        let mut told =
-            self.symptoms.answers(call_each(peers.clone(), self.living_others(|_| true), GetSymptoms)).await;
         let (view, down_since) = (cluster.view(), self.pulse.lock().down_since.clone());
-        told.push((view.me().clone(), self.own_symptoms()));
         let node = |NodeStatus { info, member, live, owned_vnodes }| {
             let id = &info.node_id;
             let index = view.record().and_then(|record| record.index_of(id));
@@ -54,7 +87,7 @@ impl NodeFacts {
                 id: id.to_string(),
                 is_member: member,
                 is_voter: owned_vnodes > 0,
-                is_live: live,
+                is_live: live || unheard.contains(id),
                 is_ready: info.ready,
                 is_slow: index.is_some_and(|index| view.is_slow(index)),
                 down_for: since.map(|(_, since)| self.started.elapsed().saturating_sub(*since)),
@@ -67,9 +100,11 @@ impl NodeFacts {
                     .unwrap_or_default(),
             }
         };
+        let mut reached = view.living();
+        reached.extend(unheard.iter().filter_map(|node| view.record()?.index_of(node)));
         Facts {
             nodes: self.status().nodes.into_iter().map(node).collect(),
-            keys_without_quorum: self.keys_without_quorum(),
+            keys_without_quorum: keys_without_quorum_among(&view, reached),
         }
     }
 }

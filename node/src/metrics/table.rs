@@ -81,6 +81,13 @@ impl<L: Label> Counters<L> {
         self.table.at(label.index()).inc();
     }
 
+    /// The sum over the labels that have one of these values.
+    pub(crate) fn sum_of(&self, values: &[&str]) -> u64 {
+        let meant =
+            self.table.iter().filter(|(labels, _)| labels.iter().any(|(_, value)| values.contains(value)));
+        meant.map(|(_, counter)| counter.get()).sum()
+    }
+
     /// The sum over all labels.
     pub(crate) fn total(&self) -> u64 {
         self.table.iter().map(|(_, counter)| counter.get()).sum()

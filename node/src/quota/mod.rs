@@ -143,6 +143,16 @@ impl Quotas {
         self.meters.load().iter().map(|it| (it.prefix.clone(), it.quota, it.state.lock().cluster)).collect()
     }
 
+    /// The requests that this node has refused for the present quotas.
+    pub(crate) fn refused(&self) -> u64 {
+        let meters = self.meters.load();
+        meters
+            .iter()
+            .map(|meter| meter.state.lock())
+            .map(|it| it.refused_for_memory + it.refused_for_requests)
+            .sum()
+    }
+
     pub(crate) fn families(&self) -> Vec<Family> {
         let mut limits = Family::gauge("quota_limit", "Bytes or requests per second that a prefix may use");
         let mut usage =

@@ -191,6 +191,7 @@ impl LocalReplica {
                 Reply::NoteResume(self.vnodes.standing.lock().starts.note(&self.cluster.view(), call))
             }
             Request::GetSymptoms(_) => Reply::GetSymptoms(self.reporter.get()?.upgrade()?.symptoms()),
+            Request::GetVitals(_) => Reply::GetVitals(self.reporter.get()?.upgrade()?.vitals()),
             Request::GetTraffic(_) => {
                 Reply::GetTraffic(self.reporter.get()?.upgrade()?.encoded_traffic().into())
             }

@@ -14,7 +14,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
-use shoal_peer::message::{Period, Symptoms};
+use shoal_peer::message::{Period, Symptoms, Vitals};
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, ReadAnswer, Refusal, ReplicaAnswer, Tag, Trust,
     UnixMicros, UnixMillis, Value, Version, Vnode, WriteAnswer,
@@ -31,6 +31,12 @@ pub trait Reporter: Send + Sync {
     #[doc(hidden)]
     fn symptoms(&self) -> Symptoms {
         Symptoms::default()
+    }
+
+    /// What else a diagnosis needs of it.
+    #[doc(hidden)]
+    fn vitals(&self) -> Vitals {
+        Vitals::default()
     }
 
     /// Its recent requests, as an encoded `Traffic`.

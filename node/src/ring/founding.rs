@@ -306,7 +306,8 @@ impl fmt::Display for Wait {
             Self::Outside(founders) => {
                 write!(
                     f,
-                    "sees no cluster, and is none of the first members: {}; if they run, `shoal status` there tells \
+                    "sees no cluster, and is none of the first members: {}; if it is to be one, its seed must list \
+                     its own address too; if they run, `shoal status` there tells \
                      whether its secret or its cluster name differs",
                     founders.join(", ")
                 )

@@ -130,6 +130,9 @@ impl RuntimeConfig {
                 match self.constant(name) {
                     None => return Err(SetError::Unknown((*name).to_owned())),
                     Some(value) if value == *text => continue,
+                    Some(value) if FIXED.iter().any(|(fixed, _)| fixed.eq_ignore_ascii_case(name)) => {
+                        return Err(refused(&format!("it is always '{value}' in Shoal")));
+                    }
                     Some(_) => {
                         return Err(refused("it is read at start alone: set it there, and restart the node"));
                     }
@@ -293,6 +296,7 @@ mod tests {
             assert_eq!(refused(pairs), error);
         }
         assert_eq!(live.idle_timeout(), None);
+        assert!(refused(&[("slowlog-log-slower-than", "1")]).ends_with("it is always '10000' in Shoal"));
         live.bound_clients(4_064);
         assert_eq!(
             refused(&[("maxclients", "20000")]),

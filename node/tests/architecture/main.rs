@@ -114,6 +114,7 @@ const NODE: &Edges = &[
             "region",
             "replica",
             "request_log",
+            "runtime_config",
             "store",
             "timekeeper",
             "tls",

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     message::{
         Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, PopularKey, Progress,
-        Refetched, Standing, Symptoms, Walk,
+        Refetched, Standing, Symptoms, Vitals, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -201,6 +201,10 @@ structs! {
     Period { start_ms, errors, durations }
     Standing { takes_clients, standalone, sentinel }
     Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
+    Vitals {
+        connections, refused_connections, evicted_connections, failed_handshakes, failed_logins, forbidden_requests, over_quota,
+        loss, restarts, proxied, settings
+    }
 }
 
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));

@@ -83,6 +83,7 @@ mod tests {
                     | Request::NoteResume(_)
                     | Request::GetUnsaved(_)
                     | Request::GetSymptoms(_)
+                    | Request::GetVitals(_)
                     | Request::GetTraffic(_)
                     | Request::GetHistory(_)
             ) {

@@ -2,7 +2,7 @@
 
 use super::{
     Absent, Call, Capacity, Changes, Claim, Entries, Grant, HashedKey, LastUse, OldValue, Period, PopularKey,
-    Progress, Refetched, Standing, Symptoms, Walk,
+    Progress, Refetched, Standing, Symptoms, Vitals, Walk,
 };
 use crate::{
     batch::{Packed, Source},
@@ -197,6 +197,8 @@ calls! {
     84 GetTraffic -> Bytes;
     /// The node's requests of the last minutes.
     85 GetHistory -> Vec<Period>;
+    /// What else a diagnosis needs of the node.
+    90 GetVitals -> Vitals;
 }
 
 /// What clients subscribe to.

@@ -14,7 +14,7 @@ mod walks;
 pub use calls::*;
 pub use claims::{Claim, Grant};
 pub use popular::{HashedKey, PopularKey, Refetched};
-pub use replies::{Absent, Capacity, LastUse, OldValue, Period, Progress, Standing, Symptoms};
+pub use replies::{Absent, Capacity, LastUse, OldValue, Period, Progress, Standing, Symptoms, Vitals};
 pub use walks::{Changes, Entries, Walk};
 
 use crate::batch::Packed;

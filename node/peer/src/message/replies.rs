@@ -1,7 +1,8 @@
 //! The replies that have several fields.
 
 use bytes::Bytes;
-use shoal_proto::types::UnixMillis;
+use shoal_proto::types::{NodeId, UnixMillis};
+use std::time::Duration;
 
 /// The bytes of a node's memory that no eviction frees, and its limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -98,6 +99,33 @@ pub struct Symptoms {
     pub other_secret: u64,
     /// Those that it has refused for their cluster.
     pub other_cluster: u64,
+}
+
+/// What a node knows beside its [`Symptoms`], whose fields are released. The counts cover the last half minute, too.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Vitals {
+    /// The connections that clients have opened.
+    pub connections: u64,
+    /// Those that it has refused, because too many were open.
+    pub refused_connections: u64,
+    /// Those that it has closed for the memory that they held.
+    pub evicted_connections: u64,
+    /// The TLS handshakes in which one side has refused the other.
+    pub failed_handshakes: u64,
+    /// The wrong passwords and tokens.
+    pub failed_logins: u64,
+    /// The requests that lacked a password or a permission.
+    pub forbidden_requests: u64,
+    /// The requests that a quota has refused.
+    pub over_quota: u64,
+    /// The vnodes in which it has lately lost keys, and how long ago the last of them.
+    pub loss: Option<(u64, Duration)>,
+    /// How often it has seen other nodes restart in the last minutes.
+    pub restarts: Vec<(NodeId, u64)>,
+    /// The members that it reaches only over gRPC.
+    pub proxied: Vec<NodeId>,
+    /// The names and values of its settings that all members should share.
+    pub settings: Vec<(String, String)>,
 }
 
 /// The requests that a node has coordinated within a few seconds.

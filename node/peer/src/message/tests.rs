@@ -84,6 +84,14 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             GetSymptoms.into(),
             Reply::GetSymptoms(Symptoms { notice: Some("waits".into()), requests: 1, ..Symptoms::default() }),
         ),
+        (
+            GetVitals.into(),
+            Reply::GetVitals(Vitals {
+                over_quota: 1,
+                loss: Some((2, Duration::from_secs(3))),
+                ..Vitals::default()
+            }),
+        ),
         (GetTraffic.into(), Reply::GetTraffic("traffic".into())),
         (
             GetHistory.into(),

@@ -56,6 +56,14 @@ impl Peers {
         self.peers.read().get(member)?.links.all().find_map(|link| link.dial_error())
     }
 
+    /// The members to which frames do not get through.
+    pub(crate) fn proxied(&self) -> Vec<NodeId> {
+        let peers = self.peers.read();
+        let proxied =
+            peers.iter().filter(|(_, peer)| peer.links.all().any(|link| link.is_up() && !link.takes_reads()));
+        proxied.map(|(node, _)| node.clone()).collect()
+    }
+
     /// Dials a member or a gateway. Returns whether nothing stands in its way, and else the last error if there is one yet.
     pub(crate) fn dial(&self, node: &NodeId) -> (bool, Option<String>) {
         let link = self.link_for(node, 0);

@@ -61,7 +61,7 @@ async fn a_node_takes_up_what_it_is_told_at_once() {
     eventually("it is told why it went", async || cluster.info(0).metrics_text().contains(ended)).await;
 
     // The rest is for the next start.
-    let answer = client.ask(&[b"CONFIG", b"SET", b"databases", b"32"]).await;
+    let answer = client.ask(&[b"CONFIG", b"SET", b"maxmemory-policy", b"noeviction"]).await;
     assert!(answer.ends_with("it is read at start alone: set it there, and restart the node"), "{answer}");
     drop(TcpStream::connect(cluster.resp(0)).await.unwrap());
 }

@@ -19,6 +19,7 @@ pub(crate) mod stops;
 mod survey;
 mod unattended;
 mod undialled;
+mod verdicts;
 
 use crate::support::{
     cluster::{TestCluster, at, eventually},

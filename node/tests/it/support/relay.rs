@@ -15,6 +15,8 @@ pub(crate) enum Fate {
     Delayed(Duration),
     /// TCP delivers nothing behind it either.
     Lost,
+    /// The connection is closed.
+    Refused,
 }
 
 /// Has the node advertise a relay, which asks for the `fate` of each packet, with its number on the connection.
@@ -41,6 +43,7 @@ async fn relay(near: TcpStream, target: SocketAddr, fate: impl Fn(usize, &[u8]) 
             match fate {
                 Fate::Passed => {}
                 Fate::Delayed(delay) => sleep(delay).await,
+                Fate::Refused => return Err(io::ErrorKind::ConnectionReset.into()),
                 Fate::Lost => return copy(&mut from_near, &mut sink()).await.map(drop),
             }
             to_far.write_all(&buffer[..count]).await?;
