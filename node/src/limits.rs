@@ -471,7 +471,9 @@ pub const HINT_BYTES_PER_TARGET: usize = 128 * 1024 * 1024;
 /// All hints together may take this part of memory: one in so many bytes.
 pub const HINT_MEMORY_DIVISOR: u64 = 10;
 /// Hints being replayed to one target at once.
-pub const HINTS_IN_FLIGHT: usize = 8;
+pub const HINTS_IN_FLIGHT: usize = 256;
+/// Their bytes, beyond which no further one is added. Small hints share their stream with the requests of clients.
+pub(crate) const HINT_BYTES_IN_FLIGHT: usize = 256 * 1024;
 /// How long a node that stops waits for its connections before it cuts them off.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 /// How long a node that stops tries to get rid of its hints.

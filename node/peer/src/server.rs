@@ -45,6 +45,8 @@ const OUTLIVED: Duration = Duration::from_secs(10);
 const SUCCESSION: Duration = Duration::from_secs(1);
 /// A stream of frames ends after one to two such periods without a frame. An idle link pings, and no request takes longer.
 const ABANDONED: Duration = Duration::from_secs(60);
+/// How often a peer is told that its message is still arriving.
+const PROGRESS: Duration = Duration::from_millis(100);
 
 /// Serves what peers ask.
 pub trait Handler: Clone + Send + Sync + 'static {
@@ -299,15 +301,20 @@ impl<H: Handler> Session<'_, H> {
         is_heard: &AtomicBool,
     ) -> Result<(), StreamError> {
         let (later, mut owed) = mpsc::channel(limits::PEER_QUEUE);
-        let mut closing = pin!(closing);
+        let (mut closing, mut arriving_since) = (pin!(closing), None);
         loop {
             tokio::select! {
                 biased;
                 () = &mut closing => break,
                 Some(reply) = owed.recv() => self.send_owed(reply, &mut owed).await?,
-                message = self.reader.next() => {
+                message = self.reader.advance() => {
                     is_heard.store(true, Ordering::Relaxed);
                     let Ok(message) = message else { break };
+                    let Some(message) = message else {
+                        self.report_progress(&mut arriving_since).await?;
+                        continue;
+                    };
+                    arriving_since = None;
                     if self.answer_all(message, &later).await.is_err() {
                         break;
                     }
@@ -320,6 +327,16 @@ impl<H: Handler> Session<'_, H> {
         }
         self.writer.close().await;
         Ok(())
+    }
+
+    /// The sender of a long message cannot tell a thin link from a dead one. Every release takes a reply to no request as a sign of life.
+    async fn report_progress(&mut self, since: &mut Option<Instant>) -> Result<(), StreamError> {
+        let now = Instant::now();
+        if now - *since.get_or_insert(now) >= PROGRESS {
+            *since = Some(now);
+            self.writer.push(wire::Reply::default());
+        }
+        self.writer.flush().await
     }
 
     /// Answers `first` and the messages that have arrived with it.

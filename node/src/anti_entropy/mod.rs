@@ -305,7 +305,9 @@ impl AntiEntropy {
     ) -> Vec<Option<ReplicaAnswer>> {
         let questions = questions.into_iter().collect();
         let deadline = Instant::now() + limits::ROUND_ANSWER;
-        let answers = self.replicas.ask_each(view, Some(&group.stamp), questions, deadline).await;
+        let until = deadline + shoal_peer::limits::LONGEST_COPY;
+        let answers =
+            self.replicas.ask_each_until(view, Some(&group.stamp), questions, (deadline, until)).await;
         answers.into_iter().map(|answer| answer?.ok()).collect()
     }
 }

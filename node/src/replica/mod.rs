@@ -187,6 +187,17 @@ impl Replicas {
         questions: Vec<(u16, ReplicaOp)>,
         deadline: Instant,
     ) -> Vec<Option<ReplicaResult>> {
+        self.ask_each_until(view, stamp, questions, (deadline, deadline)).await
+    }
+
+    /// The same, but it waits `until` a later time for the copies that are still travelling at the `deadline`.
+    pub(crate) async fn ask_each_until(
+        &self,
+        view: &ClusterView,
+        stamp: Option<&Fence>,
+        questions: Vec<(u16, ReplicaOp)>,
+        (deadline, until): (Instant, Instant),
+    ) -> Vec<Option<ReplicaResult>> {
         let mut answers: Vec<Option<ReplicaResult>> = questions.iter().map(|_| None).collect();
         let (outcomes, mut heard) = mpsc::channel(questions.len().max(1));
         for (number, (owner, op)) in questions.into_iter().enumerate() {
@@ -196,7 +207,7 @@ impl Replicas {
             self.submit(view, owner, ReplicaRequest { stamp: stamp.cloned(), op, deadline, done });
         }
         drop(outcomes);
-        let left = || deadline.saturating_duration_since(Instant::now());
+        let left = || until.saturating_duration_since(Instant::now());
         while let Ok(Some((number, outcome))) = timeout(left(), heard.recv()).await {
             answers[number] = Some(outcome);
         }

@@ -25,7 +25,7 @@ use shoal_membership::{
     hooks::{sometimes, witness},
 };
 use shoal_proto::{
-    types::{Decision, Phase, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{Cause, Decision, Phase, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{self as wire, LinkRequest, LinkResponse},
 };
 use std::{future::poll_fn, pin::pin, sync::atomic::Ordering, task::Poll, time::Duration};
@@ -37,7 +37,7 @@ const OFFER_AGAIN: Duration = Duration::from_millis(200);
 impl Driver {
     /// Carries operations until the stream ends, or the last of those that took its place.
     pub(super) async fn carry(&mut self, stream: Stream) -> LinkError {
-        *self.pulse.lock() = Pulse::default();
+        *self.link.pulse.lock() = Pulse::default();
         self.link.lateness.owes_nothing();
         *self.link.since.lock() = Instant::now();
         self.link.adopt(&stream);
@@ -53,8 +53,8 @@ impl Driver {
     }
 
     async fn exchange(&mut self, mut stream: Stream) -> LinkError {
-        let Self { dialler, link, cluster, outgoing, in_flight, pulse } = self;
-        let (link, cluster, in_flight, pulse) = (&**link, &**cluster, &*in_flight, &*pulse);
+        let Self { dialler, link, cluster, outgoing, in_flight } = self;
+        let (link, cluster, in_flight, pulse) = (&**link, &**cluster, &*in_flight, &link.pulse);
         let mut broken = pin!(link.broken.notified());
         let mut sweeping = pin!(sweep(in_flight, pulse, link, cluster));
         // Streams that were replaced, until their last answers have come.
@@ -277,6 +277,7 @@ impl Outgoing {
             writer.push(request);
             Waiter::Request(done)
         };
+        let is_copy = matches!(&queued.cargo, Cargo::Request(request) if is_copy(&request.op));
         let waiter = match queued.cargo {
             Cargo::Request(ReplicaRequest {
                 op: ReplicaOp::Perform(program, number),
@@ -299,8 +300,16 @@ impl Outgoing {
             }
         };
         self.last_id = id;
-        Some(InFlight { sent: now, deadline, waiter, slot: queued.slot })
+        Some(InFlight { sent: now, deadline, is_copy, waiter, slot: queued.slot })
     }
+}
+
+/// Whether `op` carries entries that a hint or the next pass of anti-entropy would send again.
+fn is_copy(op: &ReplicaOp) -> bool {
+    matches!(
+        op,
+        ReplicaOp::Write { cause: Cause::User | Cause::Hint | Cause::Round, .. } | ReplicaOp::Fetch { .. }
+    )
 }
 
 async fn receive(
@@ -312,9 +321,9 @@ async fn receive(
 ) -> LinkError {
     let mut offered = None;
     loop {
-        let mut next = reader.next().await.map(Some);
+        let mut next = reader.advance().await;
         let (now, view) = (Instant::now(), cluster.glance());
-        let (mut last_sent, mut last_batch) = (None, None);
+        let (mut last_sent, mut last_batch, mut last_reply) = (None, None, 0);
         let mut take =
             |id: u64| in_flight.lock().remove(&id).inspect(|it| last_sent = last_sent.max(Some(it.sent)));
         loop {
@@ -322,6 +331,7 @@ async fn receive(
                 Ok(Some(Message::One(reply))) => {
                     witness(view.me().as_str(), &reply);
                     let waiting = take(reply.id);
+                    last_reply = reply.id.max(last_reply);
                     if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
                         let answer = decode(reply, link);
                         if matches!(answer, ReplicaAnswer::Refused(Refusal::Behind { .. })) {
@@ -366,6 +376,7 @@ async fn receive(
         let owes_more = !in_flight.lock().is_empty();
         let (silence, sent_batch) = {
             let mut pulse = pulse.lock();
+            pulse.answered(last_reply);
             (pulse.heard(now, owes_more), pulse.last_batch)
         };
         match last_batch {
@@ -419,16 +430,23 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
         }
         tokio::time::sleep(SWEEP).await;
         let now = Instant::now();
+        let is_spared = |id, it: &InFlight| {
+            link.is_bulk
+                && it.is_copy
+                && now < it.sent + limits::LONGEST_COPY
+                && pulse.lock().is_under_way(id, now)
+        };
         for (id, InFlight { sent, waiter, slot, .. }) in
-            take_out(in_flight, |_, operation| operation.deadline <= now)
+            take_out(in_flight, |id, it| it.deadline <= now && !is_spared(id, it))
         {
             sometimes("request outlived its deadline");
             pulse.lock().missed();
             if link.is_bulk && slot.has_write() && !matches!(waiter, Waiter::Nobody) {
                 // Requests on its key keep following it.
-                in_flight
-                    .lock()
-                    .insert(id, InFlight { sent, deadline: now + STALL, waiter: Waiter::Nobody, slot });
+                in_flight.lock().insert(
+                    id,
+                    InFlight { sent, deadline: now + STALL, is_copy: false, waiter: Waiter::Nobody, slot },
+                );
             }
             waiter.fail(ReplicaError::Timeout);
         }

@@ -12,11 +12,14 @@
 //! **Rejected:** a call per operation, which costs a task and a message each time. Chunks of large messages: only collections
 //! outgrow one, and a node [fetches](crate::transfer) just the parts that it lacks.
 //!
-//! **Cost:** answers return on the stream of their request, so the answer to a read of a large value delays those behind it.
+//! **Cost:** answers return on the stream of their request, so a read of a large string takes a round trip to learn which one to use.
 //! Requests on a key follow its large write on that stream, behind whatever else it carries. Both ends hold each value in
 //! memory as a whole.
 //!
-//! If a peer owes answers for 0.5 s, the node sends further requests over a new stream, once the writes on the old one are answered
+//! Bytes that arrive at either end are a sign of life. A copy on the bulk stream outlasts its timeout while they do, because it would
+//! otherwise be sent again behind itself.
+//!
+//! If a peer owes answers and is silent for 0.5 s, the node sends further requests over a new stream, once the writes on the old one are answered
 //! or have timed out. After 1 s it asks this peer last, and after 3 s it closes the old stream.
 //! Requests on a closed stream fail, but may have been done.
 //!
@@ -130,6 +133,8 @@ pub struct Link {
     /// Goes by the answers to batches, because other requests may wait by design. Its times count from `created`.
     lateness: Lateness,
     created: Instant,
+    // Held for an instant.
+    pulse: Mutex<Pulse>,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
     /// Why the last call has failed, until a stream stands. Held for an instant.
@@ -149,6 +154,8 @@ type InFlightById = HashMap<u64, InFlight, BuildHasherDefault<DefaultHasher>>;
 struct InFlight {
     sent: Instant,
     deadline: Instant,
+    /// It carries copies that an owner needs however long they take.
+    is_copy: bool,
     waiter: Waiter,
     slot: Slot,
 }
@@ -197,6 +204,7 @@ impl Link {
             quickest: AtomicU32::new(u32::MAX),
             lateness: Lateness::default(),
             created: Instant::now(),
+            pulse: Mutex::default(),
             since: Mutex::new(Instant::now()),
             dial_error: Mutex::default(),
             broken: Notify::new(),
@@ -210,7 +218,6 @@ impl Link {
             cluster,
             outgoing: Outgoing::default(),
             in_flight: Mutex::default(),
-            pulse: Mutex::default(),
         };
         (link, driver.run())
     }
@@ -265,6 +272,18 @@ impl Link {
     #[must_use]
     pub fn overdue(&self, now: Instant) -> Duration {
         self.lateness.overdue(now - self.created)
+    }
+
+    /// For how long the peer has owed an answer at `now`, and no byte has moved.
+    #[must_use]
+    pub fn silence(&self, now: Instant) -> Duration {
+        self.pulse.lock().silence(now)
+    }
+
+    /// Whether a further request would wait behind more than one message.
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.outstanding.bytes.load(Ordering::Relaxed) > crate::limits::PEER_BATCH_BYTES
     }
 
     /// How long the answer to a batch may take before the peer is late.
@@ -332,7 +351,6 @@ struct Driver {
     outgoing: Outgoing,
     // Touched for an instant by the sending, the receiving and the sweeping half.
     in_flight: Mutex<InFlightById>,
-    pulse: Mutex<Pulse>,
 }
 
 /// What outlives a stream that is replaced.

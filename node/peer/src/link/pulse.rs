@@ -8,7 +8,7 @@
 //! **Cost:** a peer that is busy for 0.5 s may be dialled needlessly. One that is frozen for 3 s loses its streams; writes to
 //! it become hints.
 
-use super::QUIET;
+use super::{QUIET, SILENCE};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,6 +23,8 @@ pub(super) struct Pulse {
     in_doubt: bool,
     /// The id of the last batch that was sent.
     pub(super) last_batch: u64,
+    /// The largest id that it has answered.
+    last_answer: u64,
 }
 
 impl Pulse {
@@ -34,8 +36,18 @@ impl Pulse {
     /// The peer has answered, and owes more or not. Returns for how long it had been silent.
     pub(super) fn heard(&mut self, now: Instant, owes_more: bool) -> Duration {
         let silence = self.silence(now);
-        *self = Self { owes_since: owes_more.then_some(now), last_batch: self.last_batch, ..Self::default() };
+        *self = Self { owes_since: owes_more.then_some(now), has_missed: false, in_doubt: false, ..*self };
         silence
+    }
+
+    /// The request `id` has its answer.
+    pub(super) fn answered(&mut self, id: u64) {
+        self.last_answer = id.max(self.last_answer);
+    }
+
+    /// Whether the request `id` or its answer may still be travelling. A stream keeps its order.
+    pub(super) fn is_under_way(&self, id: u64, now: Instant) -> bool {
+        id > self.last_answer && self.silence(now) < SILENCE
     }
 
     /// An operation has expired.
@@ -73,7 +85,6 @@ impl Pulse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::SILENCE;
 
     #[test]
     fn silence_is_counted_from_the_first_request_that_is_not_answered() {
@@ -92,6 +103,16 @@ mod tests {
         assert_eq!(pulse.silence(at(1_600)), Duration::from_millis(100));
         assert_eq!(pulse.heard(at(1_600), false), Duration::from_millis(100));
         assert!(!pulse.owes() && !pulse.is_quiet(at(60_000)));
+    }
+
+    #[test]
+    fn a_request_is_under_way_while_bytes_move_and_no_later_one_is_answered() {
+        let (start, mut pulse) = (Instant::now(), Pulse::default());
+        pulse.asked(start);
+        assert!(!pulse.is_under_way(1, start + SILENCE));
+        pulse.heard(start + SILENCE, true);
+        pulse.answered(2);
+        assert_eq!([1, 3].map(|id| pulse.is_under_way(id, start + SILENCE)), [false, true]);
     }
 
     #[test]

@@ -118,6 +118,16 @@ impl<E: Envelope> Reader<E> {
         }
     }
 
+    /// The same, but `None` whenever a part of the message has arrived. gRPC shows no parts.
+    pub(crate) async fn advance(&mut self) -> Result<Option<Message<E>>, StreamError> {
+        let Self::Frames(frames) = self else { return self.next().await.map(Some) };
+        if let Some(message) = frames.next()? {
+            return Ok(Some(message));
+        }
+        frames.fill().await?;
+        frames.next()
+    }
+
     /// The next message, if it has arrived.
     pub(crate) fn buffered(&mut self) -> Result<Option<Message<E>>, StreamError> {
         match self {

@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How often targets are looked at.
 const ROUND: Duration = Duration::from_millis(100);
-/// How long one replayed hint may take.
+/// How long one replayed hint may take, unless its bytes are still moving.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Batches of which nothing was answered before a target is left alone for this round.
 const UNANSWERED_BATCHES: u32 = 3;
@@ -231,6 +231,12 @@ impl Hints {
         let Some(kept) = targets.get(target) else { return Vec::new() };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let due = kept.hints.range::<Key, _>((from, Bound::Unbounded)).take(limits::HINTS_IN_FLIGHT);
+        let mut bytes = 0;
+        let due = due.take_while(|(key, hint)| {
+            let has_room = bytes < limits::HINT_BYTES_IN_FLIGHT;
+            bytes += hint.bytes(key);
+            has_room
+        });
         due.map(|(key, hint)| (key.clone(), hint.entry.clone().as_of(now))).collect()
     }
 
@@ -253,6 +259,11 @@ impl Hints {
         }
         let entry = if mutant::active("hint_new_tag") { retagged(entry, replicas) } else { entry };
         let (log, bytes) = (self.log.clone(), bytes_of(&key, &entry));
+        // The owners seal together, so a large value would cross the network only to be refused.
+        let sealed = replicas.local.store.watermarks(plan.vnode).sealed;
+        let sealed = sealed.filter(|sealed| {
+            bytes > limits::BULK_BYTES && version.stamp() <= *sealed && view.is_owner(plan.vnode)
+        });
         let op = ReplicaOp::Write { key: key.clone(), entry, cause: Cause::Hint };
         let (local, node, metrics) = (replicas.local.clone(), target.clone(), self.metrics.clone());
         let (stamp, vnode) = (plan.stamp, plan.vnode);
@@ -286,6 +297,9 @@ impl Hints {
             log.note(&node, fate, 1, bytes);
             let _ = settled.try_send((key, version));
         });
+        if let Some(through) = sealed {
+            return done.call(Ok(ReplicaAnswer::Refused(Refusal::Sealed { through })));
+        }
         let deadline = Instant::now() + REPLAY_TIMEOUT;
         replicas.peers.submit(target, ReplicaRequest { stamp: Some(stamp), op, deadline, done });
     }
@@ -373,6 +387,17 @@ mod tests {
                 prop_assert_eq!((count, bytes), (kept.len() as u64, exact as u64));
                 prop_assert!(exact <= BOUND);
             }
+        }
+    }
+
+    #[test]
+    fn a_batch_has_many_small_hints_or_one_large() {
+        for (bytes, count) in
+            [(10, 100), (limits::HINT_BYTES_IN_FLIGHT / 2, 2), (limits::HINT_BYTES_IN_FLIGHT, 1)]
+        {
+            let hints = Hints::new(usize::MAX, usize::MAX, Duration::MAX, Arc::default());
+            assert!((0..100).all(|i| hints.store(&node_id(1), &key(i), &entry(5, bytes))));
+            assert_eq!(hints.next_batch(&node_id(1), None, UnixMillis(0)).len(), count);
         }
     }
 
