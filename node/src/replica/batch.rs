@@ -174,7 +174,7 @@ impl LocalReplica {
                     let has_hash =
                         with_hash && value.is_some() && !(is_collection && rank.ballot().is_some());
                     if wanted == Wanted::String && (is_collection || is_large) {
-                        (Answer::Apart, None)
+                        (if is_collection { Answer::Apart } else { Answer::Large }, None)
                     } else {
                         let version = if has_hash { seen.version() } else { rank };
                         (Answer::Held(held(version, is_collection), &[]), value)
@@ -184,7 +184,8 @@ impl LocalReplica {
                     let held = held(stub.version(), false);
                     on_flash =
                         (stub.value_len() <= limits::BULK_BYTES).then_some(OnFlash { held, stub: *stub });
-                    (if wanted == Wanted::Nothing { Answer::Held(held, &[]) } else { Answer::Apart }, None)
+                    let apart = if on_flash.is_some() { Answer::Apart } else { Answer::Large };
+                    (if wanted == Wanted::Nothing { Answer::Held(held, &[]) } else { apart }, None)
                 }
                 Sight::Evicted(version) if !self.is_gone(view, key, version.tag) => {
                     // Its tag does not tell such a version from older ones.
@@ -195,7 +196,7 @@ impl LocalReplica {
                 }
                 _ => (nothing(None), None),
             };
-            let counts = !matches!(answer, Answer::Apart);
+            let counts = !matches!(answer, Answer::Apart | Answer::Large);
             take(answer, value);
             counts
         });

@@ -18,12 +18,15 @@ const HELD_COLLECTION: u8 = 8;
 const PROMISE: u8 = 9;
 const EACH: u8 = 10;
 const EDITED: u8 = 11;
+const LARGE: u8 = 12;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer<'a> {
     /// The coordinator has to send it as a request of its own, whose answer can say more.
     Apart,
+    /// The same, because the string that it reads is large.
+    Large,
     /// The owner is not rebuilt and holds nothing, which proves nothing.
     Abstains,
     /// The owner holds nothing.
@@ -95,6 +98,7 @@ impl<'a> Answer<'a> {
     #[inline]
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         Some(match bytes.byte()? {
+            LARGE => Self::Large,
             ABSTAINS => Self::Abstains,
             NOTHING => Self::Nothing { evicted: bytes.tag()? },
             kind @ (HELD | HELD_COLLECTION) => {
@@ -125,6 +129,7 @@ impl AnswersMut {
     pub fn push<'a>(&mut self, answer: Answer<'a>, pieces: impl IntoIterator<Item = &'a [u8]>) {
         counted(&mut self.0, |bytes| match answer {
             Answer::Apart => bytes.push(APART),
+            Answer::Large => bytes.push(LARGE),
             Answer::Abstains => bytes.push(ABSTAINS),
             Answer::Nothing { evicted } => {
                 bytes.push(NOTHING);

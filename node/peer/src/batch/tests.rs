@@ -60,6 +60,7 @@ proptest! {
         for (kind, version, [votes, vouches, is_collection], value) in &parts {
             let answer = [
                 Answer::Apart,
+                Answer::Large,
                 Answer::Abstains,
                 Answer::Nothing { evicted: version.touched_at },
                 Answer::Held(Held { version: *version, votes: *votes, vouches: *vouches, is_collection: *is_collection }, value),

@@ -126,6 +126,8 @@ pub(super) struct Read {
     unheard: Places,
     /// Those of them that were asked for the payload.
     owing: Places,
+    /// Those of these that send it on their bulk stream.
+    pub(super) sending: Places,
     /// Those whose answers count.
     answered: Places,
     trusted: Places,
@@ -240,11 +242,23 @@ impl Read {
         self.unheard
     }
 
+    /// Whether there are such `owners`, and their answers would give it all that its level needs.
+    pub(super) fn is_served_by(&self, owners: Places) -> bool {
+        owners != 0 && (self.answered | owners).count_ones() >= self.needed().into()
+    }
+
     /// Counts an owner whose answer will not come.
     #[inline]
     pub(super) fn fail(&mut self, place: usize) {
         self.unheard &= !(1 << place);
         self.owing &= !(1 << place);
+        self.sending &= !(1 << place);
+    }
+
+    /// Takes back the question to an owner, which may be asked again.
+    pub(super) fn withdraw(&mut self, place: usize) {
+        self.fail(place);
+        self.asked &= !(1 << place);
     }
 
     /// Counts an answer. Returns whether the payload that came with it is the one to keep.

@@ -26,7 +26,7 @@ pub(crate) struct LinkSet {
     /// The one of them that each lane uses.
     by_lane: Vec<Arc<Link>>,
     /// For what would hold them up.
-    pub(super) bulk: Arc<Link>,
+    pub(crate) bulk: Arc<Link>,
 }
 
 impl LinkSet {

@@ -5,6 +5,8 @@
 //!
 //! It hedges as soon as an owner is late and another is prompt. If all are late, the cause is this node or the load, and a hedge would
 //! only add to it. After `read_patience` it asks another owner in any case. All hedges spend from the node's budget.
+//!
+//! An owner whose large value is still arriving is not late: a second copy would only share the wire with the first.
 
 use super::{Driver, Job, Stage};
 use crate::{
@@ -16,10 +18,13 @@ use crate::{
     mutant,
 };
 use shoal_membership::hooks::sometimes;
+use shoal_peer::Link;
 use std::time::Duration;
 
 /// A timer that fires later than this shows that this core is overloaded, and that the answer may well lie unread in a socket.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
+/// A large value counts as arriving until its stream is silent for so long. TCP may take 200 ms to repeat a lost packet.
+const LULL: Duration = Duration::from_millis(250);
 
 /// In a full cluster, a read waits so long for the home of its key. The miss that it would get otherwise costs a database query.
 const HOME_PATIENCE: Duration = Duration::from_millis(20);
@@ -100,12 +105,38 @@ impl Driver<'_, '_> {
     /// Hedges, gives up on owners that it can do without, or times out.
     pub(super) fn on_read_timer(&mut self) {
         let waited = self.batch.elapsed.max(self.stall_of_dispensable_owners());
-        if waited < self.request.patient_until.min(self.request.timeout) {
+        if self.awaits_only_arriving() && self.batch.elapsed < self.request.timeout {
+            self.wake_after(self.lull() / 4);
+        } else if waited < self.request.patient_until.min(self.request.timeout) {
             self.replace_late_owner();
         } else {
             self.lose_patience(waited);
         }
         self.proceed_read();
+    }
+
+    /// The bulk stream to the owner at `place`, if it stands.
+    pub(super) fn bulk_link(&self, place: usize) -> Option<&Link> {
+        let links = self.links().to(self.view().owners(self.request.vnode)[place])?;
+        Some(&*links.bulk).filter(|bulk| bulk.is_up())
+    }
+
+    /// The owners from which a large value is arriving.
+    pub(super) fn arriving(&self) -> Places {
+        let Stage::Reading(read) = &self.request.stage else { return 0 };
+        let moves = |bulk: &Link| bulk.silence(self.batch.began + self.batch.elapsed) < self.lull();
+        let moving = each_place(read.sending).filter(|place| self.bulk_link(*place).is_some_and(moves));
+        moving.fold(0, |places, place| places | 1 << place)
+    }
+
+    /// Whether the read lacks only a value that is arriving.
+    fn awaits_only_arriving(&self) -> bool {
+        matches!(&self.request.stage, Stage::Reading(read) if read.is_served_by(self.arriving()))
+    }
+
+    /// A short timeout leaves most of its time to another owner.
+    fn lull(&self) -> Duration {
+        LULL.min(self.request.timeout / 4)
     }
 
     fn stall_of_dispensable_owners(&self) -> Duration {

@@ -150,8 +150,9 @@ impl Driver<'_, '_> {
     #[inline]
     pub(super) fn ask(&mut self, among: Places, is_hedge: bool) {
         let Some(Choice { place, owner, is_own, timeout }) = self.choose(among) else { return };
+        let replaces_payload = is_hedge && self.arriving() == 0;
         let Stage::Reading(read) = &mut self.request.stage else { return };
-        let with_payload = read.ask(place, is_hedge);
+        let with_payload = read.ask(place, replaces_payload);
         let mode = read.mode;
         let with_hash = read.compares() || self.request.job.needs_hash();
         let asked = self.asked(place, with_payload);
@@ -252,7 +253,11 @@ impl Driver<'_, '_> {
         let (tell, mut told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         let request = ReplicaRequest { stamp: view.stamp(vnode), op, deadline: self.deadline(), done };
-        self.batch.coordinator.replicas.submit(view, view.owners(vnode)[usize::from(asked.place)], request);
+        let place = usize::from(asked.place);
+        match self.bulk_link(place).filter(|_| read.sending & 1 << place != 0) {
+            Some(bulk) => bulk.submit(request),
+            None => self.batch.coordinator.replicas.submit(view, view.owners(vnode)[place], request),
+        }
         match told.try_recv() {
             Ok(outcome) => self.hear_read(asked, outcome, anew),
             Err(_) => self.on_output(told, move |driver, outcome| {
@@ -273,10 +278,25 @@ impl Driver<'_, '_> {
                     .for_each(|tag| self.batch.coordinator.replicas.local.clock.observe(tag));
                 self.count(asked, vote, payload);
             }
+            Ok((None, Answer::Large)) => self.fetch_large(asked),
             Ok((None, _)) => self.ask_alone(asked, true),
             Err(error) => self.hear_read(asked, Err(error), false),
         }
         self.proceed_read();
+    }
+
+    /// Fetches a large string where it delays no small answers, unless another owner is sending it already.
+    #[cold]
+    fn fetch_large(&mut self, asked: Asked) {
+        let (place, is_arriving) = (usize::from(asked.place), self.arriving() != 0);
+        // Behind large writes the question might not arrive in time.
+        let is_free = self.bulk_link(place).is_some_and(|bulk| !bulk.has_backlog());
+        let Stage::Reading(read) = &mut self.request.stage else { return };
+        if is_arriving && asked.with_payload {
+            return read.withdraw(place);
+        }
+        read.sending |= Places::from(is_free) << place;
+        self.ask_alone(asked, true);
     }
 
     /// What came with `vote`. An owner leaves the hash of a string to the node that gets it.
