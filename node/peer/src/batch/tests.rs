@@ -54,7 +54,7 @@ proptest! {
 
     #[test]
     fn answers_arrive_as_they_were_packed(
-        parts in vec((0..6, version(), any::<[bool; 3]>(), bytes()), 0..8)
+        parts in vec((0..7, version(), any::<[bool; 3]>(), bytes()), 0..8)
     ) {
         let (mut packed, mut sent) = (AnswersMut::default(), Vec::new());
         for (kind, version, [votes, vouches, is_collection], value) in &parts {

@@ -25,4 +25,5 @@ mod slow_machines;
 mod smart_client;
 mod stampede;
 mod storefront;
+mod thin_links;
 mod touch;
