@@ -65,12 +65,16 @@ pub(crate) fn command(words: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Status and body of an HTTP request; status 0 when nobody listens.
+/// Status and body of an HTTP request; status 0 when nobody listens, or when the node drops the connection, as after a freeze.
 pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
-    let Ok(stream) = TcpStream::connect(address).await else { return (0, String::new()) };
-    let mut raw = Raw(BufReader::new(stream));
-    raw.send(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes()).await;
-    let reply = raw.rest().await;
+    let (request, mut reply) =
+        (format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"), String::new());
+    let exchange = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(request.as_bytes()).await?;
+        stream.read_to_string(&mut reply).await
+    };
+    let Ok(1..) = timeout(PATIENCE, exchange).await.expect("not closed") else { return (0, String::new()) };
     let (head, body) = reply.split_once("\r\n\r\n").expect("no end of the head");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     (status.expect("no status"), body.to_owned())
