@@ -6,6 +6,7 @@ use crate::source::{tokens, without_tests};
 const SIMULATED: &[&str] = &[
     "client/src/timeline.rs",
     "membership/src/env/mod.rs",
+    "membership/src/env/clock.rs",
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",
     "membership/src/hooks/",
@@ -43,7 +44,7 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
                 for name in condition {
                     if *name == "madsim" && !starts(file, SIMULATED) {
                         fault(
-                            "only hooks, sockets, threads, limits and gossip's runtime may tell a simulated build from a real one",
+                            "only hooks, clocks, sockets, threads, limits and gossip's runtime may tell a simulated build from a real one",
                         );
                     }
                     if *name == "shoal_mutants" && !starts(file, HOOKS) {
