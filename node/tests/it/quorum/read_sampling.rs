@@ -9,7 +9,7 @@ fn hits(cluster: &TestCluster) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_is_used_on_one_more_owner_than_answers() {
+async fn a_sampled_read_compares_all_owners_and_counts_as_no_hit_there() {
     let cluster = TestCluster::start_with(3, |config| config.sampled_reads = 1).await;
     let mut client = cluster.connect(0).await;
     let _: () = client.set("k", "v").await.unwrap();
@@ -20,8 +20,7 @@ async fn a_copy_is_used_on_one_more_owner_than_answers() {
     }
     eventually("reads were followed up", async || cluster.metric(0, "shoal_background_reads_total") > 20)
         .await;
-    let used = || hits(&cluster).iter().zip(&before).skip(1).filter(|(now, before)| now > before).count();
-    assert_eq!(used(), 1, "of the two others the next in line: {before:?} to {:?}", hits(&cluster));
+    assert_eq!(hits(&cluster), [before[0] + 50, before[1], before[2]]);
     assert_eq!(cluster.metric(0, "shoal_background_repairs_total"), 0, "all agree");
 }
 
