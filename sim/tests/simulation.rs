@@ -194,7 +194,7 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
             .args(["--test", "application", "--", test])
             .env("SHOAL_MUTANT", mutant)
             .env("SHOAL_SHRINK", "0")
-            .env("SHOAL_SEEDS", "1..20");
+            .env("SHOAL_SEEDS", "1..200");
         let output = cargo.output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && said.contains(complaint), "{mutant} has passed: {said}");
