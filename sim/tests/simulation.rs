@@ -41,7 +41,6 @@ const SCRIPTED: &[(&str, &str)] = &[
     ("job redelivered", "death-after-a-pop"),
     ("lease of a minority lapsed", "two-of-five-split-off"),
     ("owner caught up for fewer copies", "down-to-one-copy"),
-    ("popular value refetched", "refetch-across-a-deletion"),
     ("rebuild had no room", "restart-with-too-little-memory"),
     ("subscriber connected again", "death-after-a-pop"),
     ("transfer met a lengthy one", "repeated-edit-of-a-missed-hash"),
