@@ -563,7 +563,7 @@ impl Cluster {
         self.change(|facts| std::mem::replace(&mut facts.lease_end, end) != facts.lease_end);
     }
 
-    /// The same by the machine's clock.
+    /// Sets the end of this node's quorum lease, by the machine's clock.
     #[doc(hidden)]
     pub fn set_lease(&self, end: Option<Instant>) {
         let left = end.map(|end| end.saturating_duration_since(Instant::now()));

@@ -23,7 +23,7 @@ pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
     keys_without_quorum_among(view, view.living())
 }
 
-/// The same if this node has `reached` these members.
+/// The share of the keys without a quorum, if this node has `reached` these members.
 pub(super) fn keys_without_quorum_among(view: &ClusterView, reached: BTreeSet<u16>) -> f64 {
     if view.is_isolated() { 1.0 } else { share_without_quorum(view, &usable(view, reached)) }
 }

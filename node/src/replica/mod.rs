@@ -190,7 +190,7 @@ impl Replicas {
         self.ask_each_until(view, stamp, questions, (deadline, deadline)).await
     }
 
-    /// The same, but it waits `until` a later time for the copies that are still travelling at the `deadline`.
+    /// Asks members all at once, and waits `until` a later time for the copies that are still travelling at the `deadline`.
     pub(crate) async fn ask_each_until(
         &self,
         view: &ClusterView,

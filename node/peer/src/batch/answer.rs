@@ -25,7 +25,7 @@ const LARGE: u8 = 12;
 pub enum Answer<'a> {
     /// The coordinator has to send it as a request of its own, whose answer can say more.
     Apart,
-    /// The same, because the string that it reads is large.
+    /// The read needs a request of its own, because its string is large.
     Large,
     /// The owner is not rebuilt and holds nothing, which proves nothing.
     Abstains,

@@ -210,7 +210,7 @@ impl Caller {
         Ok(stream::grpc(inbound, sender))
     }
 
-    /// Has both sides prove themselves. `on_timeout` says what it means if the peer falls silent now.
+    /// Authenticates both sides. `on_timeout` says what it means if the peer falls silent now.
     async fn shake_hands(
         &self,
         (mut reader, mut writer): Ends,

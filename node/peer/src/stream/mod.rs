@@ -118,7 +118,7 @@ impl<E: Envelope> Reader<E> {
         }
     }
 
-    /// The same, but `None` whenever a part of the message has arrived. gRPC shows no parts.
+    /// Returns the next message, or `None` whenever a part of it has arrived. gRPC shows no parts.
     pub(crate) async fn advance(&mut self) -> Result<Option<Message<E>>, StreamError> {
         let Self::Frames(frames) = self else { return self.next().await.map(Some) };
         if let Some(message) = frames.next()? {

@@ -52,7 +52,7 @@ impl Buffers {
         &self.0.others
     }
 
-    /// The same `bytes`, whose last clone drops `guard`.
+    /// Wraps `bytes` so that their last clone drops `guard`.
     pub(crate) fn guarded(guard: impl Send + 'static, bytes: Bytes) -> Bytes {
         struct Guarded<G>(Bytes, G);
 

@@ -27,7 +27,7 @@ pub(crate) trait Fates: Fn(usize, &[u8]) -> Fate + Clone + Send + 'static {}
 
 impl<F: Fn(usize, &[u8]) -> Fate + Clone + Send + 'static> Fates for F {}
 
-/// Has the node advertise a relay that troubles the packets on their way to it.
+/// Puts a relay in front of the node, which troubles the packets on their way to it.
 pub(crate) async fn install(config: &mut NodeConfig, requests: impl Fates) {
     install_both_ways(config, requests, |_, _: &[u8]| Fate::Passed).await;
 }

@@ -16,7 +16,7 @@ use futures::StreamExt as _;
 use shoal_proto::types::Key;
 use std::time::Duration;
 
-/// Has other clients take so much of the window.
+/// Takes so much of the window, as other clients would.
 fn occupy(cluster: &Cluster, weight: usize) -> Permit {
     let mut permit = cluster.frontend.dispatcher.as_ref().unwrap().coordinator.admission.permit();
     permit.hold(weight);
