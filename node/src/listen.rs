@@ -23,7 +23,10 @@ use crate::frontend::{
 use crate::{
     admin::ClusterInfo,
     config::{FailoverConfig, ListenAddresses},
-    cores::{Core, Cores, freezes::Freezes},
+    cores::{
+        Core, Cores,
+        freezes::{Freezes, Thaw},
+    },
     frontend::{
         Authorizer, Dispatcher,
         grpc::{CommandService, GrpcFrontend},
@@ -37,7 +40,7 @@ use crate::{
     tls::Tls,
 };
 use accept::{Accepted, Adopter, Branch, Direct, accept};
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, admin::v1::config_server::ConfigServer,
@@ -458,12 +461,16 @@ impl Opening<'_> {
         frontend: SecuredFrontend,
         listener: TcpListener,
         adopter: impl Fn(&Core) -> A,
-        serve: impl Fn(ReceiverStream<Accepted<A::Socket>>) -> F,
+        serve: impl Fn(BoxStream<'static, Accepted<A::Socket>>) -> F,
     ) {
         let mut branches = Vec::new();
         for core in self.cores {
             let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
-            self.tasks.push(core.spawn(serve(ReceiverStream::new(incoming))));
+            let unfrozen = async |(connection, thaw): (_, Thaw)| (!thaw.has_come()).then_some(connection);
+            self.tasks.push(core.spawn(serve(Box::pin(futures::StreamExt::filter_map(
+                ReceiverStream::new(incoming),
+                unfrozen,
+            )))));
             branches.push(Branch { core: core.clone(), adopter: adopter(core), accepted });
         }
         let Security { tls, metrics } = self.security;

@@ -110,6 +110,19 @@ impl Freezes {
     }
 }
 
+impl Thaw {
+    #[inline]
+    pub(crate) fn has_come(&self) -> bool {
+        self.freezes.count() != self.count
+    }
+}
+
+impl Clone for Thaw {
+    fn clone(&self) -> Self {
+        Self { count: self.count, ..self.freezes.next_thaw() }
+    }
+}
+
 impl Future for Thaw {
     type Output = ();
 
@@ -119,7 +132,7 @@ impl Future for Thaw {
             self.waker = Some(context.waker().clone());
             let _ = self.notified.poll_unpin(context);
         }
-        if self.freezes.count() == self.count { Poll::Pending } else { Poll::Ready(()) }
+        if self.has_come() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 

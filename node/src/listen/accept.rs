@@ -2,7 +2,12 @@
 //! is handed on.
 
 use super::{Core, close_backlog, handshakes::Handshakes, has_files_for};
-use crate::{cores::freezes::Freezes, limits, metrics::SecuredFrontend, tls::Stream};
+use crate::{
+    cores::freezes::{Freezes, Thaw},
+    limits,
+    metrics::SecuredFrontend,
+    tls::Stream,
+};
 
 use shoal_membership::LogGate;
 use std::{net::SocketAddr, sync::Arc};
@@ -39,7 +44,17 @@ pub(super) struct Direct {
 pub(super) struct Branch<A: Adopter> {
     pub(super) core: Core,
     pub(super) adopter: A,
-    pub(super) accepted: mpsc::Sender<Accepted<A::Socket>>,
+    pub(super) accepted: mpsc::Sender<(Accepted<A::Socket>, Thaw)>,
+}
+
+/// The way of one connection to its frontend, on which a freeze may overtake it.
+pub(super) struct Handover<S>(mpsc::Sender<(Accepted<S>, Thaw)>, Thaw);
+
+impl<S> Handover<S> {
+    /// Drops the connection if its frontend is closed.
+    pub(super) async fn send(self, connection: Accepted<S>) {
+        let _ = self.0.send((connection, self.1)).await;
+    }
 }
 
 impl Adopter for Direct {
@@ -113,10 +128,10 @@ pub(super) async fn accept<A: Adopter>(
                 continue;
             }
         };
+        let handover = Handover(accepted.clone(), thaw.clone());
         match &mut handshakes {
-            Some(handshakes) => handshakes.begin(core, stream, peer, accepted.clone()),
-            // An error says that the frontend is closed.
-            None => drop(accepted.send((Stream::Plain(stream), peer)).await),
+            Some(handshakes) => handshakes.begin(core, stream, peer, handover),
+            None => handover.send((Stream::Plain(stream), peer)).await,
         }
         // Those who are connected come first: to let one in costs several times what an answer does, and whoever has waited
         // too long for an answer comes back as one more who knocks.

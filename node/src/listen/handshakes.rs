@@ -1,6 +1,6 @@
 //! TLS handshakes of one frontend: each in a task of its own, and none for long.
 
-use super::{Core, accept::Accepted};
+use super::{Core, accept::Handover};
 use crate::{
     limits,
     lobby::{Lobby, Ticket},
@@ -9,7 +9,7 @@ use crate::{
 };
 use shoal_peer::Socket;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::time::timeout;
 
 /// Handshakes under way. Dropped, it ends them.
 pub(super) struct Handshakes {
@@ -40,20 +40,14 @@ impl Handshakes {
         core: &Core,
         stream: S,
         peer: SocketAddr,
-        accepted: mpsc::Sender<Accepted<S>>,
+        accepted: Handover<S>,
     ) {
         core.spawn(self.host.clone().shake(stream, peer, accepted, self.under_way.enter()));
     }
 }
 
 impl Host {
-    async fn shake<S: Socket>(
-        self,
-        stream: S,
-        peer: SocketAddr,
-        accepted: mpsc::Sender<Accepted<S>>,
-        given_up: Ticket,
-    ) {
+    async fn shake<S: Socket>(self, stream: S, peer: SocketAddr, accepted: Handover<S>, given_up: Ticket) {
         let shaken = tokio::select! {
             biased;
             _ = given_up => Err(HandshakeFailure::Crowded),
@@ -62,8 +56,7 @@ impl Host {
         match shaken {
             Ok(stream) => {
                 self.metrics.handshakes.inc(self.frontend);
-                // An error says that the frontend is closed.
-                drop(accepted.send((stream, peer)).await);
+                accepted.send((stream, peer)).await;
             }
             Err(why) => {
                 self.metrics.handshakes_failed.inc((self.frontend, why));
