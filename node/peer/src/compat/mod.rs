@@ -20,11 +20,12 @@ use std::sync::Arc;
 /// What such a peer takes for `action` in a batch; `None` if it needs a message of its own.
 pub(crate) fn to_action(mut action: Action<'_>) -> Option<Action<'_>> {
     match &mut action {
-        Action::Write { is_above_one, .. } => *is_above_one = false,
+        // Its batches have no levels, and an owner takes their writes for those at ONE, whose eviction it may forget.
+        Action::Write { is_above_one: true, .. } => return None,
         Action::ReadVersion { with_hash } => *with_hash = true,
         Action::Query { .. } | Action::Delete(_) | Action::Touch(_) => return None,
         Action::Edit(_) | Action::Replicate(_) => return None,
-        Action::Read | Action::Round(..) => {}
+        Action::Read | Action::Write { .. } | Action::Round(..) => {}
     }
     Some(action)
 }
