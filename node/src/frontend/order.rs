@@ -5,6 +5,8 @@
 
 use super::Command;
 use crate::{coordinator::LeaseCommand, limits};
+use shoal_proto::types::Key;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The plain writes of a connection since it last waited for their owners.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,6 +14,8 @@ pub(super) enum Written {
     #[default]
     Nothing,
     Tombstones,
+    /// One small value, by the hash of its key. A deletion of that key follows it on every link.
+    Value(u64),
     Values,
     /// They travel on the bulk stream.
     LargeValues,
@@ -27,7 +31,15 @@ impl Written {
     /// Adds what `command` writes.
     #[inline]
     pub(super) fn note(&mut self, command: &Command) {
+        if matches!(command, Command::Delete(key) if self.is_value_of(key)) {
+            *self = Self::Tombstones;
+        }
         *self = (*self).max(match command {
+            Command::Set(key, ..)
+                if *self <= Self::Tombstones && Self::value(command.payload_bytes()) == Self::Values =>
+            {
+                Self::Value(xxh3_64(key.as_bytes()))
+            }
             Command::Set(..) => Self::value(command.payload_bytes()),
             Command::Lease(_, lease) if matches!(**lease, LeaseCommand::Fill(..)) => {
                 Self::value(command.payload_bytes())
@@ -38,13 +50,17 @@ impl Written {
         });
     }
 
+    fn is_value_of(self, key: &Key) -> bool {
+        matches!(self, Self::Value(hash) if hash == xxh3_64(key.as_bytes()))
+    }
+
     /// Whether `command` must wait. Plain writes of one kind do not wait for each other: each would cost a round trip.
     #[inline]
     pub(super) fn holds_back(self, command: &Command) -> bool {
         match command {
             Command::Set(..) => self > Self::value(command.payload_bytes()),
             Command::Expire(..) | Command::ExpireIf(..) | Command::GetAndExpire(..) => self > Self::Values,
-            Command::Delete(_) => self > Self::Tombstones,
+            Command::Delete(key) => self > Self::Tombstones && !self.is_value_of(key),
             _ => self > Self::Nothing && !command.is_read(),
         }
     }

@@ -21,6 +21,7 @@ mod overlap;
 mod oversized;
 mod quorum_batch;
 mod same_slot;
+mod set_expire;
 
 use super::{
     Backend, RespFrontend,
@@ -72,6 +73,8 @@ pub(super) struct Pipeline<'a> {
     same_slot: SameSlotBatch,
     keys: OpenKeys,
     overlap: Overlap,
+    /// The key of the last write, if that is a `SET`.
+    last_set: Option<KeyHash>,
     /// Something about all keys is under way, or a blocking command.
     about_all: bool,
     /// Commands started since then.
@@ -116,6 +119,7 @@ impl<'a> Pipeline<'a> {
             same_slot: SameSlotBatch::default(),
             keys: OpenKeys::default(),
             overlap: Overlap::NoWrites,
+            last_set: None,
             about_all: false,
             admitted: 0,
             bytes: 0,
@@ -164,17 +168,26 @@ impl<'a> Pipeline<'a> {
         self.admits_in_order(plan)
             || (self.has_room(commands.len())
                 && (self.joins_edit(plan)
+                    || self.joins_set(plan)
                     || (self.overlap.admits(plan)
                         && (commands.iter().all(is_free) || self.joins_same_slot(plan)))))
     }
 
-    /// Whether `plan` may start now and overlaps nothing. AtomicBatch of one slot run in order.
+    /// Whether `plan` may start now and overlaps nothing. Edits of one slot run in order, and so do `SET`s at ONE that wait
+    /// only for their leaders.
     pub(super) fn admits_in_order(&self, plan: &Plan) -> bool {
         self.is_empty()
             || (self.running.is_empty()
                 && self.atomic_batch.is_empty()
                 && self.has_room(1)
-                && self.joins_same_slot(plan))
+                && (self.joins_same_slot(plan) || self.follows_stored_values(plan)))
+    }
+
+    fn follows_stored_values(&self, plan: &Plan) -> bool {
+        self.overlap == Overlap::AtOne
+            && matches!(plan.commands(), [Command::Set(..)])
+            && self.overlap.admits(plan)
+            && self.keys.are_all_stored()
     }
 
     /// Whether writes of the same command are under way.
@@ -265,7 +278,8 @@ impl<'a> Pipeline<'a> {
         {
             return Some(self.logged_answer(&plan, result, now));
         }
-        let overlap = self.overlap.with(&plan);
+        let joined = self.joins_set(&plan).then(|| self.overlap.with_expiry(&plan)).flatten();
+        let overlap = joined.unwrap_or_else(|| self.overlap.with(&plan));
         self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
         self.bytes += command.payload_bytes();
         if let Commands::One(command) = plan.commands

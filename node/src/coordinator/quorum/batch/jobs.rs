@@ -141,7 +141,7 @@ impl Driver<'_, '_> {
     }
 
     #[inline]
-    fn choose_level(&mut self) {
+    pub(super) fn choose_level(&mut self) {
         let (coordinator, view, key, named) =
             (self.batch.coordinator, self.view(), self.key(), self.request.options.consistency);
         let level = |operation| named.unwrap_or_else(|| coordinator.level_by(view, operation, key));

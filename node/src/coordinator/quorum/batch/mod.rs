@@ -4,7 +4,7 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order,
+//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the requests on one key in order,
 //! `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
 //! For operators, `delays` notes whom slow requests have waited for, and `trace` each step of one request.
 //!
@@ -54,7 +54,7 @@ pub(crate) struct Batch<'a> {
     shared: Shared<'a>,
     /// Those before this one were looked at since the batch last advanced.
     looked_at: usize,
-    /// Reads of one key, each after the number of the one that it follows.
+    /// Requests on one key, each after the number of the one that it follows.
     ordered: Vec<(usize, usize)>,
 }
 
@@ -134,6 +134,8 @@ enum Stage {
     Paused(Option<Box<Writing>>),
     /// It waits for a task.
     Busy,
+    /// It begins once an earlier request on its key has ended.
+    Queued,
     Found(Found),
     /// Another node has run its query, or the leader its edit.
     Queried,
@@ -476,7 +478,12 @@ impl Request {
     fn is_running(&self) -> bool {
         matches!(
             self.stage,
-            Stage::Reading(_) | Stage::Writing(_) | Stage::Editing(..) | Stage::Paused(_) | Stage::Busy
+            Stage::Reading(_)
+                | Stage::Writing(_)
+                | Stage::Editing(..)
+                | Stage::Paused(_)
+                | Stage::Busy
+                | Stage::Queued
         )
     }
 }

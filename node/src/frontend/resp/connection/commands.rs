@@ -193,6 +193,7 @@ impl Connection<'_> {
         if !self.pipeline.joins_edit(&plan) {
             plan.commands().iter().for_each(|command| self.order.written.note(command));
         }
+        self.pipeline.note_last(plan.commands().first());
         if plan.tracked {
             self.track(&plan);
         } else if self.session.tracking.as_ref().is_some_and(|it| matches!(it.mode, Mode::Prefixes(_))) {

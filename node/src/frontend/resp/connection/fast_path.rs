@@ -288,6 +288,7 @@ impl<'a> Connection<'a> {
         let stored = fast.dispatcher.try_begun(&command, &options, time, pipeline.tally());
         fast.dispatcher.begin(&command, &options, pipeline.tally());
         written.note(&command);
+        pipeline.note_last(Some(&command));
         let mut writer = Writer::new(&mut self.outbox.output, protocol);
         match stored {
             Some(Ok(Reply::Stored(_))) => writer.ok(),
@@ -314,6 +315,7 @@ impl<'a> Connection<'a> {
         self.input.prefetched.prefetch_vnodes(|keys| dispatcher.coordinator.prefetch_writes(keys));
         dispatcher.begin(&command, options, self.pipeline.tally());
         self.order.written.note(&command);
+        self.pipeline.note_last(Some(&command));
         let is_answered = fast.reads.leads(located)
             && self.pipeline.show(&mut self.outbox.output, |output, tally| {
                 let stored = dispatcher.try_begun(&command, options, time, tally);
@@ -332,6 +334,7 @@ impl<'a> Connection<'a> {
     fn edit(&mut self, found: &Short, most: usize, fast: &mut FastPath<'a>) -> Option<usize> {
         let identity =
             self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
+        self.pipeline.note_last(None);
         let (keyspace, options, name) = (self.session.keyspace, self.session.options(), found.word(1));
         let Input { bytes: input, prefetched, .. } = &mut self.input;
         let key = stored(keyspace, &input[name.clone()], &mut fast.prefixed);

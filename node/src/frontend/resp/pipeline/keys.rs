@@ -55,6 +55,11 @@ impl OpenKeys {
         !self.reads_any && matches!(self.use_of(KeyHash::of(key)), None | Some(Use::Stored))
     }
 
+    /// Whether all commands under way wait only for their leaders.
+    pub(super) fn are_all_stored(&self) -> bool {
+        !self.reads_any && self.uses.iter().all(|(_, used, _)| *used == Use::Stored)
+    }
+
     /// Whether a read of `key` may start. It may be one that `joins_batch`.
     #[inline]
     pub(super) fn admits_read(&self, key: &[u8], joins_batch: bool) -> bool {

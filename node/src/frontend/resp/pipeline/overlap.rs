@@ -16,6 +16,8 @@ pub(super) enum Overlap {
     #[default]
     NoWrites,
     Run(Write),
+    /// Small plain `SET`s, of which some have an `EXPIRE` behind them.
+    ExpiringSets,
     /// Writes that may overtake each other.
     AtOne,
     /// Different edits of one slot, which run as one operation.
@@ -51,6 +53,7 @@ impl Overlap {
             (_, None) => self.admits_reads(),
             (_, Some(next)) if next.may_overtake && self.admits_overtaking() => true,
             (Self::NoWrites, Some(next)) => next.is_plain_set,
+            (Self::ExpiringSets, Some(next)) => next.is_small_set(),
             (Self::Run(last), Some(next)) => next.continues(last),
             (Self::AtOne | Self::Mixed, Some(_)) => false,
         }
@@ -65,12 +68,23 @@ impl Overlap {
         Write::of(plan).and_then(|next| self.continued_by(next)).is_some()
     }
 
+    /// The same after an `expire` has joined the `SET` before it, if it may.
+    pub(super) fn with_expiry(self, expire: &Plan) -> Option<Self> {
+        match self {
+            _ if expire.terms.may_overtake && self.admits_overtaking() => Some(Self::AtOne),
+            Self::NoWrites | Self::ExpiringSets => Some(Self::ExpiringSets),
+            Self::Run(last) => last.is_small_set().then_some(Self::ExpiringSets),
+            Self::AtOne | Self::Mixed => None,
+        }
+    }
+
     /// The same after `plan` has started.
     pub(super) fn with(self, plan: &Plan) -> Self {
         match (self, Write::of(plan)) {
             (_, None) => self,
             (_, Some(next)) if next.may_overtake && self.admits_overtaking() => Self::AtOne,
             (Self::NoWrites, Some(first)) => Self::Run(first),
+            (Self::ExpiringSets, Some(next)) if next.is_small_set() => self,
             (Self::Run(last), Some(next)) if next.continues(last) => Self::Run(next),
             _ => Self::Mixed,
         }
@@ -95,6 +109,10 @@ impl Write {
             is_large,
             may_overtake: plan.terms.may_overtake && !is_large,
         })
+    }
+
+    fn is_small_set(self) -> bool {
+        self.is_plain_set && !self.is_large
     }
 
     /// A small write ends a run of large ones, which it would nearly always overtake.

@@ -76,6 +76,11 @@ impl<'a> Pipeline<'a> {
         self.quorum_batch.as_ref().is_some_and(|batch| batch.has_room())
     }
 
+    /// Whether the open batch ends with a `SET` of `key` that waits for its owners.
+    pub(super) fn is_setting(&self, key: &Key) -> bool {
+        self.quorum_batch.as_ref().is_some_and(|batch| batch.has_room() && batch.requests.is_setting(key))
+    }
+
     /// Lets `show` try to encode a reply: into `output` if nothing is under way, or else among the hits of the batch.
     #[inline]
     pub(in crate::frontend::resp) fn show(
@@ -179,8 +184,9 @@ impl<'a> Pipeline<'a> {
     pub(super) fn add_job(&mut self, dispatcher: &'a Dispatcher, key: Key, job: Job, terms: &Terms) -> bool {
         let job = if matches!(terms.translate, TranslateReply::Exists) { Job::Exists } else { job };
         let hash = KeyHash::of(key.as_bytes());
-        self.add(dispatcher, (terms.name, terms.protocol), hash, |requests| {
-            requests.add(key, job, &terms.options)
+        self.add(dispatcher, (terms.name, terms.protocol), hash, |requests| match job {
+            Job::Expire(_) if requests.is_setting(&key) => requests.add_after_last(key, job, &terms.options),
+            _ => requests.add(key, job, &terms.options),
         })
     }
 
