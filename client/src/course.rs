@@ -497,12 +497,14 @@ impl<'a> Course<'a> {
         self.patient_until = now + (now - self.begun);
     }
 
-    /// Makes another attempt beside the newest one, which takes too long.
+    /// Makes another attempt beside the newest one, which takes too long, unless its answer may be arriving.
     fn overtake(&mut self) {
         let Some(newest) = self.running.last_mut() else { return };
         newest.is_slow = true;
-        newest.node.on_failure();
-        self.launch_beside();
+        if !newest.node.is_sending() {
+            newest.node.on_failure();
+            self.launch_beside();
+        }
     }
 
     /// Goes to the nodes again that have answered, if only with a failure.

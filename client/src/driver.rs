@@ -172,8 +172,13 @@ impl Conversation {
             let Link { requests, replies, .. } = &mut self.link;
             let next = tokio::select! {
                 biased;
-                message = replies.next() => match message {
-                    Ok(message) => {
+                message = replies.advance() => match message {
+                    Ok(None) => {
+                        self.heard_at = Instant::now();
+                        self.waits.arriving(self.heard_at);
+                        continue;
+                    }
+                    Ok(Some(message)) => {
                         self.settle(message);
                         continue;
                     }

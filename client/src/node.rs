@@ -130,6 +130,11 @@ impl Node {
         self.streams.iter().map(|stream| stream.lateness.at(now)).max().unwrap_or_default()
     }
 
+    /// Whether a long answer is arriving from it.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.streams.iter().any(|stream| stream.lateness.is_arriving(self.heard.now()))
+    }
+
     /// How long an answer may take before it is late.
     pub(crate) fn answer_timeout(&self) -> Duration {
         self.streams.iter().map(|stream| stream.lateness.timeout()).min().unwrap_or_default()

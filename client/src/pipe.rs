@@ -5,7 +5,7 @@ use crate::{TlsConfig, Token};
 use futures::{SinkExt, TryStreamExt as _};
 use shoal_proto::frames::{FrameDecoder, FrameEncoder, PREFACE};
 use shoal_proto::wire::kv::v1::{PipelineRequest, PipelineResponse};
-use std::io;
+use std::{future::poll_fn, io, task::Poll};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::{net::TcpStream, sync::mpsc};
 use tokio_util::codec::{FramedRead, FramedWrite};
@@ -78,12 +78,21 @@ impl Requests {
 }
 
 impl Replies {
-    /// Nothing is lost when the wait is dropped.
-    pub(crate) async fn next(&mut self) -> io::Result<PipelineResponse> {
-        let message = match self {
-            Self::Frames(reader) => reader.try_next().await?,
-            Self::Grpc(stream) => stream.message().await.map_err(io::Error::other)?,
-        };
-        message.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    /// The next message, or `None` when a part of a long one has arrived. gRPC shows no parts. Nothing is lost when the wait is dropped.
+    pub(crate) async fn advance(&mut self) -> io::Result<Option<PipelineResponse>> {
+        let ended = || io::Error::from(io::ErrorKind::UnexpectedEof);
+        match self {
+            Self::Frames(reader) => {
+                let before = reader.read_buffer().len();
+                poll_fn(|context| match reader.try_poll_next_unpin(context) {
+                    Poll::Pending if reader.read_buffer().len() > before => Poll::Ready(Ok(None)),
+                    polled => polled.map(|message| message.ok_or_else(ended)?.map(Some)),
+                })
+                .await
+            }
+            Self::Grpc(stream) => {
+                stream.message().await.map_err(io::Error::other)?.map(Some).ok_or_else(ended)
+            }
+        }
     }
 }

@@ -33,6 +33,11 @@ impl Waits {
         }
     }
 
+    /// A part of an answer has arrived.
+    pub(crate) fn arriving(&self, now: Instant) {
+        self.lateness.iter().for_each(|it| it.arriving(self.heard.time_at(now)));
+    }
+
     pub(crate) fn is_late(&self, at: Instant) -> bool {
         self.lateness.as_ref().is_some_and(|it| !it.at(self.heard.time_at(at)).is_zero())
     }

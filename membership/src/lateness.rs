@@ -18,6 +18,8 @@ const LONGEST_TIMEOUT: u64 = 50_000;
 const FADING: u64 = 32;
 /// The longest time that it takes to fade.
 const LONGEST_FADING: u64 = 2_000_000;
+/// The pause within one answer after which it is late. TCP may take 200 ms to repeat a lost packet.
+const LULL: u64 = 250_000;
 /// The value of `due` while no answer is owed.
 const NEVER: u64 = u64::MAX;
 
@@ -65,6 +67,20 @@ impl Lateness {
             self.faded.fetch_max(now + (FADING * overdue).min(LONGEST_FADING), Relaxed);
         }
         self.due.store(if owes_more { now + self.timeout_micros() } else { NEVER }, Relaxed);
+    }
+
+    /// Notes that a part of a long answer has arrived. A second copy would only share the wire with it, so the node is not late.
+    #[doc(hidden)]
+    pub fn arriving(&self, now: Duration) {
+        self.due.store(micros(now) + LULL, Relaxed);
+        self.faded.store(0, Relaxed);
+    }
+
+    /// Whether such an answer is still moving. Nothing else gets more than the longest timeout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_arriving(&self, now: Duration) -> bool {
+        (micros(now) + LONGEST_TIMEOUT + 1..NEVER).contains(&self.due.load(Relaxed))
     }
 
     /// Notes that no answer is owed any more, as after the loss of a connection.

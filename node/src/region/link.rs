@@ -56,6 +56,8 @@ pub(super) struct Session {
 #[derive(Default)]
 struct Calls {
     last_id: u64,
+    /// The largest id that has its answer.
+    last_answered: u64,
     /// Each caller with the bytes of its request.
     waiting: BTreeMap<u64, (oneshot::Sender<Body>, usize)>,
     bytes: usize,
@@ -65,6 +67,7 @@ impl Calls {
     fn finish(&mut self, id: u64) -> Option<oneshot::Sender<Body>> {
         let (caller, bytes) = self.waiting.remove(&id)?;
         self.bytes -= bytes;
+        self.last_answered = self.last_answered.max(id);
         Some(caller)
     }
 }
@@ -128,8 +131,16 @@ impl Session {
     }
 
     pub(super) async fn call(&self, request: Body) -> Result<Body, String> {
-        let answer = self.submit(request)?;
-        match timeout(limits::REGION_ANSWER, answer).await.map_err(|_| "no answer in time")? {
+        let (id, mut answer) = self.submit(request)?;
+        let answer = loop {
+            match timeout(limits::REGION_ANSWER, &mut answer).await {
+                Ok(answer) => break answer,
+                // It is still behind others on a thin link. A stream that does not move is closed.
+                Err(_) if self.calls.lock().last_answered < id => {}
+                Err(_) => return Err("no answer in time".into()),
+            }
+        };
+        match answer {
             Ok(Body::Failure(why)) => Err(why),
             answer => answer.map_err(|_| CLOSED.into()),
         }
@@ -140,9 +151,9 @@ impl Session {
         self.calls.lock().waiting.clear();
     }
 
-    fn submit(&self, request: Body) -> Result<oneshot::Receiver<Body>, &'static str> {
+    fn submit(&self, request: Body) -> Result<(u64, oneshot::Receiver<Body>), &'static str> {
         let size = request.encoded_len();
-        let Calls { last_id: id, waiting, bytes } = &mut *self.calls.lock();
+        let Calls { last_id: id, waiting, bytes, .. } = &mut *self.calls.lock();
         // The last place is for the heartbeat.
         let is_full = waiting.len() + 1 >= limits::REGION_CALLS || *bytes >= limits::REGION_BACKLOG_BYTES;
         if is_full && !matches!(request, Body::Heartbeat(_)) {
@@ -153,6 +164,6 @@ impl Session {
         let (caller, answer) = oneshot::channel();
         waiting.insert(*id, (caller, size));
         *bytes += size;
-        Ok(answer)
+        Ok((*id, answer))
     }
 }
