@@ -4,7 +4,8 @@
 //! has, more pages may be under way; otherwise fewer.
 //!
 //! Up to 32 pages of 32 KiB are under way, and a ping follows each MiB. One that takes 4 ms longer than the quickest halves the
-//! pages, and any other adds one.
+//! pages, and any other adds one. A delay that remains with a single page has another cause, such as an overload, which must not keep a
+//! node from refilling. So the pages may double that delay.
 
 use crate::{limits, replica::Peers};
 use shoal_peer::message::Ping;
@@ -20,6 +21,8 @@ use tokio::{
 
 /// The delay that clients may suffer.
 const TOLERATED: Duration = Duration::from_millis(4);
+/// One part in so many of a foreign delay is forgotten with each ping.
+const FADING: u32 = 128;
 /// The delay is measured after so many bytes.
 const PROBED_BYTES: usize = 1024 * 1024;
 /// The longest wait for a ping.
@@ -40,7 +43,11 @@ pub(crate) struct PageWindow {
 impl PageWindow {
     pub(crate) fn new() -> Self {
         Self {
-            window: Mutex::new(Window { pages: limits::PAGES_IN_FLIGHT, quickest: None }),
+            window: Mutex::new(Window {
+                pages: limits::PAGES_IN_FLIGHT,
+                quickest: None,
+                foreign: Duration::ZERO,
+            }),
             places: Semaphore::new(PLACES as usize),
             // The first ping precedes the work, and shows how long the way is.
             bytes: AtomicUsize::new(PROBED_BYTES),
@@ -72,13 +79,20 @@ impl PageWindow {
 struct Window {
     pages: u32,
     quickest: Option<Duration>,
+    /// The delay that has lately remained with a single page. It fades.
+    foreign: Duration,
 }
 
 impl Window {
     /// Follows the time that a ping `took`, if it has returned. A large value makes a page of any size.
     fn follow(&mut self, took: Option<Duration>, largest_page: usize) {
         self.quickest = self.quickest.into_iter().chain(took).min();
-        let is_delayed = took.zip(self.quickest).is_none_or(|(took, quickest)| took > quickest + TOLERATED);
+        let delay = took.zip(self.quickest).map(|(took, quickest)| took - quickest);
+        let is_delayed = delay.is_none_or(|delay| delay > TOLERATED + 2 * self.foreign);
+        self.foreign -= self.foreign / FADING;
+        if self.pages == 1 {
+            self.foreign = self.foreign.max(delay.unwrap_or_default());
+        }
         let fitting = (limits::BYTES_IN_FLIGHT / largest_page.max(1)) as u32;
         let pages = if is_delayed { self.pages / 2 } else { self.pages + 1 };
         self.pages = pages.min(fitting).clamp(1, limits::PAGES_IN_FLIGHT);
@@ -91,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_window_follows_the_delay_and_not_the_distance() {
-        let mut window = Window { pages: 3, quickest: None };
+        let mut window = Window { pages: 3, quickest: None, foreign: Duration::ZERO };
         let mut after = |ms: Option<u64>, largest_page| {
             window.follow(ms.map(Duration::from_millis), largest_page);
             window.pages
@@ -100,5 +114,11 @@ mod tests {
         assert_eq!([after(Some(40), 1), after(None, 1), after(Some(40), 1)], [2, 1, 1]);
         assert_eq!([after(Some(30), 1), after(Some(30), limits::BYTES_IN_FLIGHT)], [2, 1]);
         assert_eq!((0..100).map(|_| after(Some(30), 1)).max(), Some(limits::PAGES_IN_FLIGHT));
+        let under_load = Vec::from_iter((0..40).map(|_| after(Some(130), 1)));
+        assert_eq!(
+            [under_load[5], under_load[39]],
+            [1, limits::PAGES_IN_FLIGHT],
+            "the delay is not that of its pages"
+        );
     }
 }
