@@ -28,6 +28,18 @@ pub(crate) fn undialled_by(members: &[MemberView], by_node: &BTreeMap<NodeId, Co
     members.iter().map(callers).collect()
 }
 
+/// For each of the `members`, whether it is an end of a broken link. The ends take each other for dead, so a third owner has to lead.
+/// A member that nobody can dial is no such end: the others agree on a leader without it.
+pub(crate) fn with_broken_link(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<bool> {
+    let (mut ends, living) = (vec![false; members.len()], members.iter().filter(|it| it.live).count());
+    for (index, callers) in undialled_by(members, by_node).into_iter().enumerate() {
+        if !callers.is_empty() && callers.len() < living - usize::from(members[index].live) {
+            callers.into_iter().map(usize::from).chain([index]).for_each(|end| ends[end] = true);
+        }
+    }
+    ends
+}
+
 /// For each of the `members`, whether it lives and at least half of the other living ones complain of it.
 pub(crate) fn judge(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<bool> {
     let living = || members.iter().filter(|member| member.live);

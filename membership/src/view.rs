@@ -33,6 +33,8 @@ pub struct ClusterView {
     ready: Vec<bool>,
     /// The same.
     slow: Vec<bool>,
+    /// Whether each member is an end of a broken link.
+    with_broken_link: Vec<bool>,
     /// Parallel to the members, too.
     undialled_by: Vec<Vec<u16>>,
     my_index: Option<u16>,
@@ -186,13 +188,21 @@ impl ClusterView {
         self.owners(vnode).iter().any(|owner| Some(*owner) == self.my_index)
     }
 
-    /// The owner that leads the atomic operations of `vnode`: the first that lives and is not slow.
+    /// Whether the member at `index` leads only where no other owner can: it is slow, or not all members reach it.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn leads_last(&self, index: u16) -> bool {
+        self.is_slow(index) || self.with_broken_link[usize::from(index)]
+    }
+
+    /// The owner that leads the atomic operations of `vnode`: the first that lives and does not [lead last](Self::leads_last).
     #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn leader(&self, vnode: Vnode) -> Option<u16> {
         let mut living = self.owners(vnode).iter().copied().filter(|owner| self.member(*owner).live);
-        living.clone().find(|owner| !self.is_slow(*owner)).or_else(|| living.next())
+        living.clone().find(|owner| !self.leads_last(*owner)).or_else(|| living.next())
     }
 
     /// Whether any user, database or namespace edits at ONE.
@@ -644,6 +654,7 @@ impl Facts {
             record: self.record.clone(),
             ready: members.iter().map(is_ready).collect(),
             slow: complaints::judge(&members, &self.complaints),
+            with_broken_link: complaints::with_broken_link(&members, &self.complaints),
             undialled_by: complaints::undialled_by(&members, &self.complaints),
             members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),

@@ -16,7 +16,7 @@ pub(crate) struct LeaderChange {
 #[derive(PartialEq, Eq)]
 struct Candidate<'a> {
     is_down: bool,
-    is_slow: bool,
+    leads_last: bool,
     node: &'a NodeId,
     generation: u64,
     /// Until a restarted node is ready, others may lead in its place.
@@ -56,14 +56,14 @@ fn has_same_members(one: &ClusterView, other: &ClusterView) -> bool {
 /// The first owner that lives and is not slow, as in `atomic::leaders`.
 fn leader<'a>(view: &'a ClusterView, key: &Key) -> Option<Candidate<'a>> {
     let owners = view.owners(view.vnode_of(key.as_bytes())?);
-    owners.iter().map(|owner| candidate(view, *owner)).min_by_key(|it| (it.is_down, it.is_slow))
+    owners.iter().map(|owner| candidate(view, *owner)).min_by_key(|it| (it.is_down, it.leads_last))
 }
 
 fn candidate(view: &ClusterView, index: u16) -> Candidate<'_> {
     let member = view.member(index);
     Candidate {
         is_down: !member.live,
-        is_slow: view.is_slow(index),
+        leads_last: view.leads_last(index),
         node: &member.node_id,
         generation: member.generation,
         is_ready: view.is_ready(index),

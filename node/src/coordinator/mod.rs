@@ -140,6 +140,8 @@ pub struct Coordinator {
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need.
     budget: budget::SharedBudget,
+    /// The same for repeats of atomic operations, which must not leave reads without hedges.
+    repeats: budget::SharedBudget,
     operations: Operations,
 }
 
@@ -176,6 +178,7 @@ impl Coordinator {
         leader.replication.connect(deliveries.clone(), config.live.clone());
         Self {
             buffers: Buffers::new(config.live.clone()),
+            repeats: budget::SharedBudget::new(limits::EXTRA_BURST),
             admission: admission::Admission::new(
                 replicas.peers.cores.count(),
                 config.live.clone(),

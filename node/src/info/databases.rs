@@ -19,7 +19,7 @@ impl NodeFacts {
             let keyspace = record.settings().databases().keyspace(database);
             let slot = view.single_slot(keyspace)?;
             let mut owners = view.owners(ring::vnode_of_slot(slot, record.table().vnodes())).to_vec();
-            owners.sort_by_key(|owner| (!view.member(*owner).live, view.is_slow(*owner)));
+            owners.sort_by_key(|owner| (!view.member(*owner).live, view.leads_last(*owner)));
             let owners = Vec::from_iter(owners.into_iter().map(|owner| view.member(owner).node_id.clone()));
             let leader = owners.first()?.clone();
             Some(async move {

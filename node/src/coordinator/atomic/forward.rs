@@ -58,7 +58,7 @@ enum Next {
 /// The owners of a vnode in the order in which they lead: the same on all nodes that agree on who lives and who is slow.
 pub(in crate::coordinator) fn leaders(replicas: &Replicas, view: &ClusterView, vnode: Vnode) -> Owners {
     let mut owners = Owners::from_slice(view.owners(vnode));
-    owners.sort_by_key(|owner| (!replicas.lives(view, *owner), view.is_slow(*owner)));
+    owners.sort_by_key(|owner| (!replicas.lives(view, *owner), view.leads_last(*owner)));
     owners
 }
 
@@ -102,8 +102,9 @@ impl Forwarding<'_> {
         reply: &Arc<Reply>,
         place: usize,
     ) -> Option<u16> {
+        self.coordinator.repeats.earn(1);
         let owners = view.owners(vnode);
-        let leader = owners.iter().find(|it| !view.is_slow(**it)).filter(|it| view.member(**it).live)?;
+        let leader = owners.iter().find(|it| !view.leads_last(**it)).filter(|it| view.member(**it).live)?;
         if view.my_index() == Some(*leader) {
             self.lead_here(reply.expect(place, self.deadline));
         } else {
@@ -182,6 +183,12 @@ impl Forwarding<'_> {
                     Duration::ZERO
                 }
             };
+            // Its first repeat is free, as after the death of a leader. Beyond the budget, further ones take their time.
+            let pause = if tries == 0 || self.coordinator.repeats.spend() {
+                pause
+            } else {
+                pause.max(self.pause(BACKOFF_STEPS))
+            };
             if Instant::now() + pause >= deadline {
                 return Err(plan.timed_out(began.elapsed(), self.may_have_happened()));
             }
@@ -226,8 +233,8 @@ impl Forwarding<'_> {
             self.coordinator.replicas.local.vnodes.lag.suspect(vnode, self.coordinator.now());
         }
 
-        // This node's reads would not ask a leader that is not ready, so they need a round to see the edit.
-        let is_at_one = self.is_at_one && view.is_ready(leader);
+        // This node's reads would ask neither a stand-in nor a leader that is not ready, so they need a round to see the edit.
+        let is_at_one = self.is_at_one && view.leader(vnode) == Some(leader) && view.is_ready(leader);
         if is_at_one {
             self.coordinator.note_forwarded(view, leader, self.coordinator.now());
         }
