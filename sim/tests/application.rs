@@ -9,11 +9,15 @@ mod failures;
 mod hosts;
 #[path = "application/latency.rs"]
 mod latency;
+#[path = "application/round_trips.rs"]
+mod round_trips;
 #[expect(unreachable_pub, reason = "it is the root of a crate")]
 #[path = "../examples/shop/src/lib.rs"]
 mod shop;
 #[path = "application/storefront.rs"]
 mod storefront;
+#[path = "application/thin_links.rs"]
+mod thin_links;
 #[path = "application/weak_levels.rs"]
 mod weak_levels;
 

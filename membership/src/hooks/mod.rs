@@ -3,6 +3,7 @@
 //!
 //! - [`sometimes`](fn@sometimes) tells that a situation has come about which runs must meet somewhere.
 //! - [`buggify`](fn@buggify), [`stall`] and [`crash_point`] misbehave as networks and machines do.
+//! - `wired` gives the links between nodes a bandwidth, queues and an MTU.
 //! - [`mutant`] misbehaves as nobody may: each deliberate bug has to be caught.
 //! - [`witness`](fn@witness) adds what nodes say to each other to the hash by which two runs of a seed are compared.
 //!
@@ -11,10 +12,13 @@
 mod buggify;
 pub mod mutant;
 mod sometimes;
+mod wire;
 mod witness;
 
 pub use buggify::{buggify, crash_point, stall};
 pub use sometimes::{SITUATIONS, sometimes};
+#[doc(hidden)]
+pub use wire::*;
 pub use witness::witness;
 
 #[cfg(madsim)]

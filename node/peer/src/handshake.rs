@@ -18,13 +18,15 @@ use std::fmt;
 /// The lowest peer protocol this node speaks.
 pub const PROTOCOL_LOWEST: u32 = 3;
 /// The highest peer protocol this node speaks.
-pub const PROTOCOL_HIGHEST: u32 = 4;
+pub const PROTOCOL_HIGHEST: u32 = 5;
 /// The release that speaks both [`PROTOCOL_LOWEST`] and all protocols before it.
 const UPGRADE_THROUGH: &str = "0.1.1";
 /// The first protocol whose batches tell writes at ONE from others.
 pub(crate) const PROTOCOL_OF_LEVELS: u32 = 4;
 /// The first protocol with typed calls.
 pub(crate) const PROTOCOL_OF_CALLS: u32 = 4;
+/// The first protocol whose streams remember scripts, and whose edits in place have compact patches.
+pub(crate) const PROTOCOL_OF_SCRIPTS: u32 = 5;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

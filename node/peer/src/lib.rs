@@ -20,6 +20,7 @@
 pub mod batch;
 mod compat;
 mod counters;
+mod forwarded;
 mod handover;
 pub mod handshake;
 mod inbound;

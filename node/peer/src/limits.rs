@@ -17,6 +17,8 @@ pub const BULK_BYTES: usize = 64 * 1024;
 /// The longest that a copy may travel there.
 pub const LONGEST_COPY: Duration = Duration::from_secs(60);
 
+/// Scripts that both ends of a stream remember.
+pub const SCRIPTS_PER_STREAM: usize = 64;
 /// Operations in one batch.
 pub const BATCH_OPS: usize = 1_024;
 /// Bytes of operations beyond which the next one opens another batch.

@@ -4,6 +4,7 @@ use crate::{
     Done, InboundLinks, LinkCounters, Socket,
     batch::{AnswersMut, Ops, Source},
     compat,
+    forwarded::Scripts,
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
     message::{Reply, Request, Served, packed},
@@ -99,6 +100,7 @@ struct Session<'a, H> {
     reader: Reader<LinkRequest>,
     writer: Writer<LinkResponse>,
     answers: AnswersMut,
+    scripts: Scripts,
 }
 
 /// An answer that is given out of turn, with the id of its request.
@@ -235,6 +237,7 @@ impl Server {
             reader,
             writer,
             answers: AnswersMut::default(),
+            scripts: Scripts::new(),
         };
         tokio::select! {
             biased;
@@ -351,6 +354,7 @@ impl<H: Handler> Session<'_, H> {
         let mut next = Some(first);
         while let Some(message) = next {
             match message {
+                Message::Atomic(_, bytes) if is_swallowed => drop(self.scripts.unpack(&bytes)),
                 _ if is_swallowed => {}
                 Message::One(request) => {
                     witness(me, &request);
@@ -359,13 +363,9 @@ impl<H: Handler> Session<'_, H> {
                 }
                 Message::Atomic(head, bytes) => {
                     witness(me, &bytes);
-                    let op = Source::read(&bytes, &bytes).ok_or(DecodeError::Missing("a valid operation"));
-                    self.answer(
-                        head,
-                        op.map(|(program, number)| (None, ReplicaOp::Perform(program, number))),
-                        at,
-                        later,
-                    );
+                    // Later operations may name the scripts of one that cannot be read.
+                    let op = self.scripts.unpack(&bytes).ok_or(StreamError::Malformed("undecodable"))?;
+                    self.answer(head, Ok(op), at, later);
                 }
                 Message::Batch(head, bytes) => self.answer_batch(head, &Ops(bytes), at).await,
                 Message::Handshake(_) => return Err(StreamError::Malformed("a second handshake")),

@@ -47,17 +47,25 @@ impl Coordinator {
     /// Notes this node's pauses until shutdown.
     pub(crate) async fn watch_pauses(self: Arc<Self>, shutdown: CancellationToken) {
         while !shutdown.is_cancelled() {
-            self.pauses.tick(Instant::now());
+            let (now, view) = (Instant::now(), self.cluster.view());
+            self.pauses.tick(now);
+            let is_apart = view.members().iter().any(|it| !it.live)
+                || view.my_index().and_then(|me| view.undialled_by(me)).is_some();
+            if is_apart || self.pauses.0.lock().resumed == Some(now) {
+                self.replicas.local.vnodes.misses.doubt();
+            }
             self.replicas.peers.cores.freezes.tick(self.has_other_nodes());
             shutdown.run_until_cancelled(sleep(TICK)).await;
         }
         self.replicas.peers.cores.freezes.tick(false);
     }
 
-    /// Whether clients could go on without this node.
+    /// Whether clients could go on without this node. Before it has a ring they might, because a freeze can precede the next tick.
     fn has_other_nodes(&self) -> bool {
         let view = self.cluster.glance();
-        view.members().iter().any(|it| it.node_id != *view.me()) || self.regions().is_some()
+        view.record().is_none()
+            || view.members().iter().any(|it| it.node_id != *view.me())
+            || self.regions().is_some()
     }
 
     /// Whether a request on `key` that has found no quorum in time tries again. Its client has set no timeout.

@@ -4,7 +4,7 @@ use super::{Coordinator, RequestOptions};
 use crate::{metrics::Operation, mutant};
 use shoal_commands::program::Call;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Consistency, EditLevels, Key, NamespaceLevels, Program};
+use shoal_proto::types::{Consistency, EditLevels, Key, NamespaceLevels, Program, UnixMillis, Vnode};
 
 impl Coordinator {
     /// The level that is chosen for a request on `key`: by itself, or else by the key's namespace or database.
@@ -68,6 +68,21 @@ impl Coordinator {
     #[inline]
     pub(crate) fn edits_at_one(&self, key: &[u8], options: &RequestOptions) -> bool {
         edits_at_one(&self.cluster.glance(), key, options)
+    }
+
+    /// Whether a read of `key` at ONE believes this node's own miss.
+    #[inline]
+    pub(super) fn believes_own_miss(
+        &self,
+        (view, vnode): (&ClusterView, Vnode),
+        key: &[u8],
+        options: &RequestOptions,
+        now: UnixMillis,
+    ) -> bool {
+        match of_edits(view, key, options).miss {
+            Some(level) => level == Consistency::One,
+            None => self.replicas.local.is_sure_of_misses(vnode, now),
+        }
     }
 
     /// Whether fewer owners than a quorum acknowledge a write of `key` with these options.
@@ -143,12 +158,6 @@ pub(super) fn finds_only_keys_at_one(view: &ClusterView, call: &Call) -> bool {
 pub(super) fn is_led_for_anyone(view: &ClusterView, key: &[u8]) -> bool {
     view.record().is_some_and(|it| it.settings().may_edit_at_one(key))
         && !mutant::active("overlook_other_users")
-}
-
-/// Whether a read of `key` at ONE believes the first owner that misses it.
-#[inline]
-pub(super) fn misses_at_one(view: &ClusterView, key: &[u8], options: &RequestOptions) -> bool {
-    of_edits(view, key, options).miss == Some(Consistency::One)
 }
 
 /// The level that the namespace or else the database of `key` sets.

@@ -37,6 +37,8 @@ pub(super) fn share_without_quorum(view: &ClusterView, members: &BTreeSet<u16>) 
     let lacks_quorum = |vnode: &Vnode| {
         let serves = |caller: Option<u16>| {
             let answers = |owner: &u16| {
+                let caller =
+                    if mutant::active("discount_broken_link") { view.undialled_by(*owner) } else { caller };
                 members.contains(owner) && caller.is_none_or(|caller| !view.is_undialled_by(*owner, caller))
             };
             view.owner_sets(*vnode).take(sets).all(|set| has_quorum(set, answers))

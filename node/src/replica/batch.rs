@@ -57,8 +57,10 @@ impl LocalReplica {
             if next.is_empty() {
                 return has_changes;
             }
-            has_changes =
-                has_changes || next.iter().flatten().any(|op| is_atomic(op) || op.action.is_write());
+            for change in next.iter().flatten().filter(|op| is_atomic(op) || op.action.is_write()) {
+                has_changes = true;
+                self.vnodes.misses.note_foreign_write(change.vnode, now);
+            }
             let writes = next.iter().flatten().filter(|op| op.action.is_write() && !is_atomic(op));
             writes.for_each(|op| self.store.prefetch_vnode(op.vnode));
 

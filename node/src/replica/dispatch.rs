@@ -21,6 +21,12 @@ impl LocalReplica {
     /// One run of an operation. Its answer is of no use unless `loads` are complete.
     pub(super) fn run(&self, stamp: Option<&Fence>, op: ReplicaOp, loads: &mut Loads) -> ReplicaAnswer {
         let refused = ReplicaAnswer::Refused;
+        if matches!(op, ReplicaOp::Write { .. } | ReplicaOp::Accept(_))
+            && let Some(vnode) =
+                op.keys().next().and_then(|key| self.cluster.glance().vnode_of(key.as_bytes()))
+        {
+            self.vnodes.misses.note_foreign_write(vnode, self.now());
+        }
         match op {
             ReplicaOp::Read { key, known } => {
                 self.admitted_read(&key, stamp, known, loads).map_or_else(refused, ReplicaAnswer::Read)

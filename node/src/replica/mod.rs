@@ -15,7 +15,7 @@
 //! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
 //! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
-//! `lag` knows where this node's copy may lack an edit that it has coordinated.
+//! `lag` knows where this node's copy may lack an edit that it has coordinated, and `misses` where a second owner could have what it lacks.
 
 mod absentees;
 mod activity;
@@ -28,6 +28,7 @@ pub(crate) mod ledger;
 mod listing;
 mod local;
 mod losses;
+mod misses;
 mod outcomes;
 mod paxos;
 mod peers;

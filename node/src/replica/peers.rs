@@ -82,7 +82,7 @@ impl Peers {
     pub fn new(config: PeersConfig, cluster: Arc<Cluster>, env: Env, shutdown: CancellationToken) -> Self {
         let parts = LinkParts {
             identity: config.identity,
-            connect: Arc::new(Connector(config.tls)),
+            connect: Arc::new(Connector { me: cluster.me().node_id, tls: config.tls }),
             cluster: cluster.clone(),
             counters: Arc::default(),
             gathered: Arc::default(),
@@ -181,7 +181,19 @@ impl Peers {
 
     /// Sends the writes that have gathered.
     pub(crate) fn send_gathered(&self) {
+        self.gathered().has_writes.store(false, Relaxed);
         self.peers.read().values().flat_map(|peer| &peer.links.operations).for_each(|it| it.send_gathered());
+    }
+
+    /// Waits until no message is about to leave.
+    pub(crate) async fn until_sent(&self) {
+        loop {
+            let left = self.gathered().left.notified();
+            if !self.peers.read().values().flat_map(|peer| &peer.links.operations).any(|it| it.is_leaving()) {
+                return;
+            }
+            left.await;
+        }
     }
 
     /// Has a node called soon to which no stream stands: something says that it can be reached, or somebody needs it.

@@ -46,6 +46,7 @@ impl LocalReplica {
 
     fn take(&self, view: &Arc<ClusterView>, key: &Key, entry: &Entry, digest: u64, now: UnixMillis) -> bool {
         let Some((vnode, stamp)) = view.stamp_of(key.as_bytes()) else { return false };
+        self.vnodes.misses.note_foreign_write(vnode, now);
         owns(view, vnode)
             && write_digest(view, &stamp, entry) == digest
             && matches!(

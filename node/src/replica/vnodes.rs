@@ -1,6 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{lag::Lag, paxos::Lanes, popular::Popularity, room::Standing};
+use super::{lag::Lag, misses::Misses, paxos::Lanes, popular::Popularity, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -31,6 +31,7 @@ pub struct VnodeStates {
     pub(crate) popularity: Popularity,
     pub(super) lanes: Lanes,
     pub(crate) lag: Lag,
+    pub(crate) misses: Misses,
     pub(crate) losses: super::losses::Losses,
     is_stopping: AtomicBool,
 }
@@ -48,6 +49,7 @@ impl VnodeStates {
             lanes: Lanes::new(lanes),
             losses: Default::default(),
             lag: Lag::new(vnodes),
+            misses: Misses::new(vnodes),
             is_stopping: AtomicBool::new(false),
             trust: (0..vnodes).map(|_| AtomicU8::new(Trust::Starting as u8)).collect(),
             ready: AtomicU32::new(0),

@@ -78,6 +78,23 @@ impl SimCluster {
         self.0.world.cluster.set_memory(node, bytes);
     }
 
+    /// Gives a node a link with a bandwidth, and has it open its streams anew.
+    #[doc(hidden)]
+    #[cfg(madsim)]
+    pub async fn set_wire(&self, node: usize, wire: shoal_membership::hooks::Wire) {
+        let cluster = &self.0.world.cluster;
+        shoal_membership::hooks::set_wire(cluster.name(node), &cluster.client_address(node), wire);
+        self.apply(Step::BreakStreams(node)).await;
+    }
+
+    /// A node that runs.
+    #[doc(hidden)]
+    #[cfg(madsim)]
+    #[must_use]
+    pub fn node(&self, node: usize) -> Arc<shoal_node::RunningNode> {
+        self.0.world.cluster.machine(node).1.expect("the node runs")
+    }
+
     /// Starts a node that was killed or stopped. It is not ready at once.
     pub async fn start(&self, node: usize) {
         self.0.end(FaultKind::Restart, Some(node)).await;

@@ -64,13 +64,7 @@ impl<'a> Writer<'a> {
             writer.version(&entry.rank());
             entry.value().into_iter().for_each(|value| value.pack(writer.bytes));
         });
-        self.list(patches, |writer, Patch { key, base, tag, key_expiry, splices }| {
-            writer.key(key);
-            writer.version(base);
-            writer.tag(Some(*tag));
-            writer.expiry(*key_expiry);
-            splices.pack(writer.bytes);
-        });
+        self.list(patches, Self::patch);
         self.list(receipts, |writer, receipt| {
             let Receipt { operation, fingerprint, keys, output } = &**receipt;
             writer.id(*operation);
@@ -79,6 +73,15 @@ impl<'a> Writer<'a> {
             output.pack(writer.bytes);
         });
         self.tag(*horizon);
+    }
+
+    #[inline]
+    pub(super) fn patch(&mut self, Patch { key, base, tag, key_expiry, splices }: &Patch) {
+        self.key(key);
+        self.version(base);
+        self.tag(Some(*tag));
+        self.expiry(*key_expiry);
+        splices.pack(self.bytes);
     }
 
     #[inline]
@@ -164,13 +167,16 @@ impl<'a> Reader<'a> {
             .unwrap_or_default();
         let (ballot, mut last_receipt) = (self.ballot()?, receipts.pop());
         let entries = self.list(entries, |reader| Some((reader.key(first)?, reader.entry()?)))?;
-        let patches = self.list(patches, |reader| {
-            let (key, base, tag) = (reader.key(first)?, reader.version()?, reader.tag()??);
-            Some(Patch { key, base, tag, key_expiry: reader.expiry()?, splices: reader.source.next()? })
-        })?;
+        let patches = self.list(patches, |reader| reader.patch(first))?;
         let receipts =
             self.list(receipts, |reader| Some(in_place_of(last_receipt.take(), reader.receipt()?)))?;
         Some(in_place_of(last, Accept { vnode, ballot, entries, patches, receipts, horizon: self.tag()? }))
+    }
+
+    #[inline]
+    pub(super) fn patch(&mut self, first: &Key) -> Option<Patch> {
+        let (key, base, tag) = (self.key(first)?, self.version()?, self.tag()??);
+        Some(Patch { key, base, tag, key_expiry: self.expiry()?, splices: self.source.next()? })
     }
 
     #[inline]

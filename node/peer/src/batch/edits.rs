@@ -4,7 +4,11 @@
 //! body   ballot:u64 floor:u64 previous:u64 (kind:u8 part)...
 //! ```
 
-use super::{Action, Op, Ops, Packed, Source, Unread, tag_bytes};
+use super::{
+    Action, Op, Ops, Packed, Source, Unread,
+    compact::{Reader, Writer},
+    tag_bytes,
+};
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, Patch, Receipt, Tag};
 
 /// An entry of the key that the operation names.
@@ -12,6 +16,8 @@ const FIRST_ENTRY: u8 = 0;
 const ENTRY: u8 = 1;
 const PATCH: u8 = 2;
 const RECEIPT: u8 = 3;
+/// Since protocol 5.
+const COMPACT_PATCH: u8 = 4;
 /// Room for a counter or a small patch.
 const USUAL_BYTES: usize = 256;
 
@@ -55,6 +61,14 @@ impl EditsMut {
         self.push(PATCH, patch);
     }
 
+    /// The same in the compact form of rounds. The operation names the key `first`.
+    pub fn push_compact_patch(&mut self, first: &Key, patch: &Patch) {
+        self.0.push(COMPACT_PATCH);
+        let mut writer = Writer::new(&mut self.0);
+        writer.key = first.as_bytes();
+        writer.patch(patch);
+    }
+
     /// Adds a receipt.
     pub fn push_receipt(&mut self, receipt: &Receipt) {
         self.push(RECEIPT, receipt);
@@ -91,11 +105,17 @@ impl Ops {
         let (ballot, previous) = (EditBallot { tag: unread.tag()??, floor: unread.tag()? }, unread.tag()?);
         let (mut entries, mut patches, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
         let mut source = Source::of(&self.0, unread.0);
+        let first = || Key::new(self.0.slice_ref(op.key)).ok();
         while let Some(kind) = source.next() {
             match kind {
-                FIRST_ENTRY => push(&mut entries, (Key::new(self.0.slice_ref(op.key)).ok()?, source.next()?)),
+                FIRST_ENTRY => push(&mut entries, (first()?, source.next()?)),
                 ENTRY => push(&mut entries, source.next()?),
                 PATCH => push(&mut patches, source.next()?),
+                COMPACT_PATCH => {
+                    let mut reader = Reader::new(source);
+                    push(&mut patches, reader.patch(&first()?)?);
+                    source = reader.source;
+                }
                 RECEIPT => push(&mut receipts, source.next()?),
                 _ => return None,
             }

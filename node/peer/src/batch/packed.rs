@@ -50,7 +50,7 @@ impl<'a> Source<'a> {
         Self::of(whole, part).next()
     }
 
-    pub(super) fn of(whole: &'a Bytes, part: &'a [u8]) -> Self {
+    pub(crate) fn of(whole: &'a Bytes, part: &'a [u8]) -> Self {
         Self { whole: Some(whole), unread: Unread(part) }
     }
 
@@ -68,7 +68,7 @@ impl<'a> Source<'a> {
     }
 
     #[inline]
-    pub(super) fn next<T: Packed>(&mut self) -> Option<T> {
+    pub(crate) fn next<T: Packed>(&mut self) -> Option<T> {
         T::unpack(self)
     }
 

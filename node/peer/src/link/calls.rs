@@ -35,7 +35,10 @@ impl Link {
         timeout: Duration,
     ) -> impl Future<Output = Result<Reply, PeerError>> + Send + use<> {
         let deadline = Instant::now() + timeout;
+        let is_page = matches!(request, Request::GetEntries(_));
         let mut sent = self.try_send(request, deadline);
+        // The link times a page out, unless its bytes are moving.
+        let timeout = if is_page && sent.is_ok() { timeout + crate::limits::LONGEST_COPY } else { timeout };
         let reply = async move {
             loop {
                 let request = match sent {

@@ -11,7 +11,8 @@ use super::{
 use crate::{
     Done, ReplicaError, ReplicaRequest,
     batch::{Answers, Source},
-    handshake::Proven,
+    forwarded::Scripts,
+    handshake::{PROTOCOL_OF_SCRIPTS, Proven},
     limits,
     stream::{BatchHead, Message, Reader, StreamError, Writer},
 };
@@ -22,7 +23,7 @@ use futures::{
 use parking_lot::Mutex;
 use shoal_membership::{
     Cluster,
-    hooks::{sometimes, witness},
+    hooks::{mutant, sometimes, witness},
 };
 use shoal_proto::{
     types::{Cause, Decision, Phase, Refusal, ReplicaAnswer, ReplicaOp},
@@ -60,7 +61,8 @@ impl Driver {
         // Streams that were replaced, until their last answers have come.
         let mut past = FuturesUnordered::new();
         loop {
-            let Stream { mut writer, reader, proven, .. } = stream;
+            let Stream { mut writer, reader, proven, protocol } = stream;
+            outgoing.scripts = (writer.has_frames() && protocol >= PROTOCOL_OF_SCRIPTS).then(Scripts::new);
             let mut receiving = Box::pin(receive(reader, link, cluster, in_flight, pulse));
             {
                 let mut transmitting = pin!(transmit(outgoing, &mut writer, in_flight, link, cluster, pulse));
@@ -235,6 +237,7 @@ async fn transmit(
             link.sent.count_batch(operations, bytes);
             outgoing.echo.repeat_into(writer, link.target.as_str());
         }
+        link.gathered.left.notify_waiters();
         if let Err(error) = writer.flush().await {
             return error.into();
         }
@@ -280,6 +283,12 @@ impl Outgoing {
         let is_copy = matches!(&queued.cargo, Cargo::Request(request) if is_copy(&request.op));
         let waiter = match queued.cargo {
             Cargo::Request(ReplicaRequest {
+                op: ReplicaOp::Perform(program, number), stamp, done, ..
+            }) if let Some(scripts) = &mut self.scripts => {
+                writer.push_atomic(BatchHead { id, deadline_ms }, &scripts.pack(program, number, stamp));
+                Waiter::Request(done)
+            }
+            Cargo::Request(ReplicaRequest {
                 op: ReplicaOp::Perform(program, number),
                 stamp: None,
                 done,
@@ -304,11 +313,15 @@ impl Outgoing {
     }
 }
 
-/// Whether `op` carries entries that a hint or the next pass of anti-entropy would send again.
+/// Whether `op` carries entries that a hint, a rebuild or the next pass of anti-entropy would send again.
 fn is_copy(op: &ReplicaOp) -> bool {
     matches!(
         op,
-        ReplicaOp::Write { cause: Cause::User | Cause::Hint | Cause::Round, .. } | ReplicaOp::Fetch { .. }
+        ReplicaOp::Write { cause: Cause::User | Cause::Hint | Cause::Round, .. }
+            | ReplicaOp::Fetch { .. }
+            | ReplicaOp::RebuildPull { .. }
+            | ReplicaOp::Import(..)
+            | ReplicaOp::Call(_)
     )
 }
 
@@ -435,6 +448,7 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
                 && it.is_copy
                 && now < it.sent + limits::LONGEST_COPY
                 && pulse.lock().is_under_way(id, now)
+                && !mutant::active("time_out_moving_copies")
         };
         for (id, InFlight { sent, waiter, slot, .. }) in
             take_out(in_flight, |id, it| it.deadline <= now && !is_spared(id, it))

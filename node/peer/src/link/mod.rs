@@ -41,6 +41,7 @@ pub use writes::PendingWrites;
 
 use crate::{
     Done, LinkCounters, ReplicaError,
+    forwarded::Scripts,
     handshake::{HandshakeError, Identity},
     stream::StreamError,
 };
@@ -101,13 +102,19 @@ pub struct LinkParts {
     pub gathered: Arc<Gathered>,
 }
 
-/// Is notified when a link has something that nobody waits for.
+/// Tells when a link has something that nobody waits for, and when that leaves.
 #[derive(Default)]
 pub struct Gathered {
     /// [Writes](Link::gather) that are acknowledged already.
     pub writes: Notify,
     /// The edits of a [round](Link::ask_for_round) for an owner that its quorum can spare.
     pub rounds: Notify,
+    /// Writes have begun to gather, and nobody has sent them yet.
+    pub has_writes: AtomicBool,
+    /// The node has other work, so they wait for more.
+    pub is_busy: AtomicBool,
+    /// A link has taken what was due.
+    pub left: Notify,
 }
 
 /// The handle of a link: what is queued and in flight on it.
@@ -359,6 +366,8 @@ struct Outgoing {
     /// The number of the last operation sent.
     last_id: u64,
     echo: Echo,
+    /// Those of the present stream, if it remembers any.
+    scripts: Option<Scripts>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     ReplicaError, ReplicaRequest,
     batch::{Action, Op, RoundMessage, fence},
-    handshake::PROTOCOL_OF_LEVELS,
+    handshake::{PROTOCOL_OF_LEVELS, PROTOCOL_OF_SCRIPTS},
     limits, payload_bytes,
 };
 use shoal_membership::ClusterView;
@@ -166,6 +166,12 @@ impl Link {
         self.takes_reads() && !self.is_older()
     }
 
+    /// Whether it takes the compact patches of edits in place.
+    #[must_use]
+    pub fn takes_compact_patches(&self) -> bool {
+        self.protocol() >= Some(PROTOCOL_OF_SCRIPTS)
+    }
+
     /// Whether it takes patches of strings and of renames.
     #[must_use]
     pub fn takes_all_patches(&self) -> bool {
@@ -234,6 +240,7 @@ impl Link {
         self.pack(Some(op), timeout, Some(resend), |_, _| {
             if !self.is_gathering.load(Relaxed) {
                 self.is_gathering.store(true, Relaxed);
+                self.gathered.has_writes.store(true, Relaxed);
                 self.gathered.writes.notify_one();
             }
         })

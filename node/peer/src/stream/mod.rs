@@ -7,6 +7,7 @@ pub use frames::PREFACE;
 use crate::batch::Packed;
 use bytes::Bytes;
 use frames::{FrameReader, FrameWriter};
+use shoal_membership::hooks::mutant;
 use shoal_proto::wire::replica::v1::{self as wire, LinkRequest, LinkResponse, link_request, link_response};
 use std::{collections::VecDeque, io};
 use tokio::{
@@ -161,8 +162,12 @@ impl<E: Envelope> Writer<E> {
     /// Sends this side's last message of the handshake, in packets of full size. A path that loses those, as with a wrong MTU, would
     /// answer the pings of each new stream, and store no write.
     pub(crate) async fn end_handshake(&mut self, message: E) -> Result<(), StreamError> {
-        let Self::Frames(frames) = self else { return self.greet(message).await };
-        frames.push_padded_handshake(&message);
+        match self {
+            Self::Frames(frames) if !mutant::active("small_handshake") => {
+                frames.push_padded_handshake(&message)
+            }
+            _ => return self.greet(message).await,
+        }
         self.flush().await
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | An owner that | Gets |
 //! |---|---|
-//! | holds the base | a patch, where that is shorter and the base is not tiny |
+//! | holds the base | a patch, where that is shorter |
 //! | refuses an edit | the present value, in a [sync](super::sync). On a busy key a hint alone is always too old. |
 //! | is out of reach | one hint for each key, once another owner has confirmed the edit |
 
@@ -50,27 +50,23 @@ impl Leader {
         (edits, bases): (&[(Key, Entry)], &[Found]),
         receipt: Option<&Receipt>,
     ) -> Option<EditsMut> {
-        links
-            .view()
-            .co_owners(vnode)
-            .filter_map(|owner| links.to(owner))
-            .all(|it| it.of(vnode).takes_touches())
-            .then_some(())?;
+        let each_link = || links.view().co_owners(vnode).filter_map(|owner| Some(links.to(owner)?.of(vnode)));
+        each_link().all(|it| it.takes_touches()).then_some(())?;
         let (mut message, mut patcher) =
             (EditsMut::new(ballot, previous), Patches::new(std::iter::empty(), || true));
         let mut room = limits::BULK_BYTES.checked_sub(receipt.map_or(0, Receipt::bytes))?;
         for (place, (key, edit)) in edits.iter().enumerate() {
-            let base = match &bases[place] {
-                Found::Held(base) if base.value_size() > limits::UNPATCHED_IN_PLACE_BYTES => Some(base),
-                _ => None,
-            };
+            let base = if let Found::Held(base) = &bases[place] { Some(base) } else { None };
             match patcher.of(key, base, edit) {
                 Some(mut patch) if patch.bytes() < edit.value_size() => {
                     room = room.checked_sub(patch.bytes())?;
                     if mutant::active("empty_patch") {
                         patch.splices.clear();
                     }
-                    message.push_patch(&patch);
+                    match each_link().all(|it| it.takes_compact_patches()) {
+                        true => message.push_compact_patch(&edits[0].0, &patch),
+                        false => message.push_patch(&patch),
+                    }
                 }
                 _ if is_long(edit) => return None,
                 _ => {

@@ -3,7 +3,10 @@
 //! database always gather, because its clients do not read there.
 
 use crate::coordinator::{Coordinator, RequestOptions, order_timeout};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 use tokio_util::sync::CancellationToken;
 
 /// How long writes that nobody waits for gather after others were sent. A message to another node costs as much as some ten writes:
@@ -18,7 +21,9 @@ impl Coordinator {
             loop {
                 peers.gathered().writes.notified().await;
                 self.send_gathered();
+                peers.gathered().is_busy.store(true, Relaxed);
                 peers.cores.until_idle(GATHERED_FOR).await;
+                peers.gathered().is_busy.store(false, Relaxed);
             }
         };
         let rounds = async {
@@ -36,6 +41,16 @@ impl Coordinator {
     /// Sends what has gathered by now.
     pub fn send_gathered(&self) {
         self.replicas.peers.send_gathered();
+    }
+
+    /// On an idle node, lets the writes of this turn leave before their replies. A client would otherwise reach another owner first.
+    #[inline]
+    pub(crate) fn send_before_replies(&self) -> Option<impl Future<Output = ()> + Send> {
+        let peers = &self.replicas.peers;
+        (peers.gathered().has_writes.load(Relaxed) && !peers.gathered().is_busy.load(Relaxed)).then(|| {
+            peers.send_gathered();
+            Box::pin(async { _ = tokio::time::timeout(GATHERED_FOR, peers.until_sent()).await })
+        })
     }
 
     /// Waits until all living owners have the plain writes that this node has sent or gathered so far. It waits for a silent

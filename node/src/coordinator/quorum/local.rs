@@ -100,7 +100,7 @@ impl OwnReads<'_> {
         is_shown.then_some(level)
     }
 
-    /// Whether a read of `key` is a miss that needs no other owner, because the level of misses is ONE.
+    /// Whether a read of `key` is a miss that needs no other owner.
     #[inline]
     pub(crate) fn misses(
         &self,
@@ -111,7 +111,7 @@ impl OwnReads<'_> {
         let (Self { coordinator, view }, mut is_miss) = (self, false);
         let level = || options.consistency.unwrap_or_else(|| coordinator.level_by(view, Operation::Get, key));
         let local = &coordinator.replicas.local;
-        if levels::misses_at_one(view, key, options)
+        if coordinator.believes_own_miss((view, vnode), key, options, now)
             && level() == Consistency::One
             && view.is_owner(vnode)
             && local.is_current(vnode, now)
@@ -167,7 +167,7 @@ impl Coordinator {
         let (entry, has_others) =
             (self.replicas.local.read_alone(&view, vnode, key, now)?, view.owners(vnode).len() > 1);
         // A miss asks one more owner, and a session all of them if it must.
-        if (entry.is_none() && has_others && !levels::misses_at_one(&view, name, options))
+        if (entry.is_none() && has_others && !self.believes_own_miss((&view, vnode), name, options, now))
             || !floor.is_met_by(entry.as_ref().map(Entry::rank))
         {
             return None;

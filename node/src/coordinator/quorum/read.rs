@@ -64,6 +64,8 @@ pub(super) struct Terms {
     pub(super) reachable: Places,
     /// Those that it hears beyond R, unless they are slow.
     pub(super) also: Places,
+    /// Those of them that the cluster has found slow. It hears them only if no other has a value.
+    pub(super) slow: Places,
     /// Those whose miss at ONE needs no second owner.
     pub(super) believed: Places,
     /// The leader, if it may be alone with an edit that the read has to see. It is asked first.
@@ -428,8 +430,9 @@ impl Read {
         match self.mode {
             Mode::All => first_places(self.terms.owners.into()),
             _ if self.terms.also == 0 || self.is_slow => 0,
-            _ if self.newest.is_some_and(|it| it.ballot().is_some() && !it.dead) => 0,
-            _ => self.terms.also,
+            _ if self.terms.leader != 0 || self.newest.is_none_or(|it| it.dead) => self.terms.also,
+            _ if self.newest.is_some_and(|it| it.ballot().is_some()) => 0,
+            _ => self.terms.also & !self.terms.slow,
         }
     }
 

@@ -2,7 +2,9 @@
 
 use crate::tls::{self, Tls};
 use futures::{FutureExt as _, future::BoxFuture};
+use shoal_membership::hooks::wired;
 use shoal_peer::{Connect, ConnectError, Socket};
+use shoal_proto::types::NodeId;
 use std::{error::Error, io, sync::Arc, time::Duration};
 use tokio::{net::TcpStream, time::timeout};
 use tonic::transport::{Channel, Endpoint};
@@ -13,7 +15,10 @@ const TRANSPORT: Duration = Duration::from_millis(500);
 const PING: Duration = Duration::from_secs(2);
 
 /// Dials in the clear, or inside TLS.
-pub(super) struct Connector(pub(super) Option<Arc<Tls>>);
+pub(super) struct Connector {
+    pub(super) me: NodeId,
+    pub(super) tls: Option<Arc<Tls>>,
+}
 
 impl Connect for Connector {
     fn socket<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Box<dyn Socket>, ConnectError>> {
@@ -29,14 +34,14 @@ impl Connector {
     async fn open_socket(&self, address: &str) -> io::Result<Box<dyn Socket>> {
         let socket = timeout(TRANSPORT, TcpStream::connect(address)).await??;
         socket.set_nodelay(true)?;
-        Ok(match &self.0 {
-            None => Box::new(socket),
+        Ok(match &self.tls {
+            None => Box::new(wired(socket, self.me.as_str(), address)),
             Some(tls) => Box::new(tls.peer_connector().connect(address, socket).await?),
         })
     }
 
     async fn open_channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let endpoint = match &self.0 {
+        let endpoint = match &self.tls {
             None => Endpoint::from_shared(format!("http://{address}"))?,
             Some(tls) => {
                 Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls.dialling(address))?

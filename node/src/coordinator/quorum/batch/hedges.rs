@@ -124,7 +124,10 @@ impl Driver<'_, '_> {
     /// The owners from which a large value is arriving.
     pub(super) fn arriving(&self) -> Places {
         let Stage::Reading(read) = &self.request.stage else { return 0 };
-        let moves = |bulk: &Link| bulk.silence(self.batch.began + self.batch.elapsed) < self.lull();
+        let moves = |bulk: &Link| {
+            bulk.silence(self.batch.began + self.batch.elapsed) < self.lull()
+                && !mutant::active("hedge_arriving_values")
+        };
         let moving = each_place(read.sending).filter(|place| self.bulk_link(*place).is_some_and(moves));
         moving.fold(0, |places, place| places | 1 << place)
     }

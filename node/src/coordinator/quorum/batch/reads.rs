@@ -64,6 +64,7 @@ impl Driver<'_, '_> {
             && coordinator.writes_to_minority(view, self.key(), &self.request.options)
         {
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
+            terms.slow = places_of(owners, |owner| view.is_slow(owner));
         }
         self.batch.reads_to_write |= job.builds_on_read();
         self.request.payload = Payload::None;
@@ -84,13 +85,22 @@ impl Driver<'_, '_> {
             return true;
         }
         let needs_newest = is_led && (terms.required > 1 || self.request.job.builds_on_read());
-        if needs_newest || vnodes.lag.concerns(vnode, self.batch.now.millis()) {
+        let lags = vnodes.lag.concerns(vnode, self.batch.now.millis());
+        if needs_newest || lags {
             terms.leader = self.leader();
+        }
+        if lags && view.leader(vnode).is_some_and(|it| !view.is_ready(it)) {
+            // Another owner may have led until a moment ago.
+            terms.also = places_of(view.owners(vnode), |it| view.member(it).live && view.is_ready(it));
         }
         if levels.miss == Some(Consistency::One) {
             terms.believed = places_of(view.owners(vnode), |it| {
                 if Some(it) == view.my_index() { !vnodes.is_behind() } else { view.is_ready(it) }
             });
+        } else if levels.miss.is_none()
+            && self.batch.coordinator.replicas.local.is_sure_of_misses(vnode, self.batch.now.millis())
+        {
+            terms.believed = places_of(view.owners(vnode), |it| Some(it) == view.my_index());
         }
         is_led
     }
@@ -202,6 +212,9 @@ impl Driver<'_, '_> {
                 self.hedge_after(None);
                 return self.batch.loading.get_or_insert_default().reads.push((asked, on_flash));
             }
+        }
+        if matches!(answer, Answer::Nothing { .. }) {
+            local.vnodes.misses.note_miss(self.request.vnode);
         }
         match Vote::brief(&answer) {
             Some(vote) => self.count(asked, vote, payload),

@@ -293,12 +293,14 @@ impl Driver<'_, '_> {
         }
     }
 
-    /// Waits a little for those of the `unheard` owners that live.
+    /// Waits a little for those of the `unheard` owners that live, and are not known to be slow.
     fn linger(&mut self, unheard: Places) {
         let (coordinator, view) = (self.batch.coordinator, self.view());
         let holders = view.holders(self.request.vnode);
         let unheard = each_place(unheard).map(|place| holders[place]);
-        let mut living = unheard.filter(|owner| coordinator.replicas.lives(view, *owner)).peekable();
+        let mut living = unheard
+            .filter(|owner| coordinator.replicas.lives(view, *owner) && !view.is_slow(*owner))
+            .peekable();
         let may_answer = living.peek().is_some();
         let late = coordinator.late_owners(self.links(), self.request.vnode);
         let stalled = late.stalled_for(living, self.batch.began + self.batch.elapsed);

@@ -67,6 +67,11 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 connection.give_way().await;
             }
             let (mut turn, received) = connection.turn();
+            if received > 0
+                && let Some(sent) = connection.dispatcher.and_then(|it| it.coordinator.send_before_replies())
+            {
+                sent.await;
+            }
             if turn == Turn::Rest {
                 tokio::time::sleep(frontend.wrong_password_pause).await;
                 turn = Turn::More;

@@ -1,0 +1,103 @@
+#!/usr/bin/env python3
+"""The round trips and bytes between three zones for each kind of request, at the default levels and with `--async`.
+
+    cargo build --profile dist --bin shoal && benches/zones.py
+
+Each zone has one node. The nodes reach each other through relays, which delay and count the bytes, without the headers of TCP.
+A client of the first node sends each request on 30 keys one by one, for the mean round trips, and on 500 keys in pipelines, for the bytes.
+"""
+
+import asyncio
+import hashlib
+import subprocess
+import threading
+import time
+from contextlib import ExitStack, suppress
+
+from harness import SHOAL, Connection, Machine, Word, encode, seeds
+
+ROUND_TRIP, TIMED, COUNTED, DEPTH = 0.02, 30, 500, 100
+SCRIPT = f"return redis.call('INCR', KEYS[1]) -- {'x' * 10_000}"
+VALUE = "v" * 100
+# A `#` stands for the number of the key. Later requests use the keys of earlier ones.
+REQUESTS: dict[str, list[Word]] = {
+    "`SET` of 100 bytes": ["SET", "s#", VALUE],
+    "`SET` at `QUORUM`": ["CL", "QUORUM", "SET", "s#", VALUE],
+    "`GET` that hits": ["GET", "s#"],
+    "`GET` at `QUORUM`": ["CL", "QUORUM", "GET", "s#"],
+    "`GET` that misses": ["GET", "missing#"],
+    "`EXPIRE`": ["EXPIRE", "s#", 3600],
+    "`DEL`": ["DEL", "s#"],
+    "`INCR`": ["INCR", "n#"],
+    "`HSET` of a new hash of 250 bytes": ["HSET", "h#", *(word for n in range(10) for word in (f"name{n}", VALUE[:20]))],
+    "`HSET` of 12 bytes in that hash": ["HSET", "h#", "name3", VALUE[:12]],
+    "`EVALSHA` of a script of 10 kB": ["EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 1, "n#"],
+}
+
+
+class Relays:
+    def __init__(self) -> None:
+        self.bytes, self.loop = 0, asyncio.new_event_loop()
+        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+    def open(self, port: int) -> int:
+        """A port that leads to this one."""
+
+        async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with suppress(OSError):
+                far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
+                await asyncio.gather(self.carry(reader, far_writer), self.carry(far_reader, writer))
+            writer.close()
+
+        server = asyncio.run_coroutine_threadsafe(asyncio.start_server(relay, "127.0.0.1", 0), self.loop).result()
+        return int(server.sockets[0].getsockname()[1])
+
+    async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await reader.read(1 << 16):
+            self.bytes += len(data)
+            self.loop.call_later(ROUND_TRIP / 2, writer.write, data)
+        self.loop.call_later(ROUND_TRIP, writer.close)
+
+
+def measure(client: Connection, relays: Relays, words: list[Word]) -> str:
+    def send(keys: range) -> None:
+        client.stream.write(b"".join(encode([str(word).replace("#", str(key)) for word in words]) for key in keys))
+        client.stream.flush()
+        for _ in keys:
+            client.reply()
+
+    trips = 0
+    for key in range(COUNTED, COUNTED + TIMED):
+        began = time.monotonic()
+        send(range(key, key + 1))
+        trips += round((time.monotonic() - began) / ROUND_TRIP)
+    before = relays.bytes
+    for first in range(0, COUNTED, DEPTH):
+        send(range(first, first + DEPTH))
+    time.sleep(3 * ROUND_TRIP)
+    return f"{trips / TIMED:.1f} | {(relays.bytes - before) / COUNTED:.0f}"
+
+
+def column(relays: Relays, is_async: bool) -> list[str]:
+    with ExitStack() as stack:
+        machine, ports = Machine(stack), [relays.open(17381 + 10 * n) for n in range(3)]
+        started = [machine.node(n, 0, seeds(range(3)), f"--zone={n}", f"--advertise-grpc=127.0.0.1:{port}") for n, port in enumerate(ports)]
+        first, *_ = [node.ready() for node in started]
+        if is_async:
+            subprocess.check_output([SHOAL, "level", "set", "--database=0", "--async", "--node", first.address("grpc")])
+        # The leaders take their leases.
+        time.sleep(3)
+        client = Connection(first.process, first.port)
+        client.ask("SCRIPT", "LOAD", SCRIPT)
+        return [measure(client, relays, words) for words in REQUESTS.values()]
+
+
+def main() -> None:
+    relays = Relays()
+    print("| Request | Round trips | Bytes | With `--async`: round trips | Bytes |\n" + "|---" * 5 + "|")
+    for row in zip(REQUESTS, column(relays, False), column(relays, True), strict=True):
+        print("|", " | ".join(row), "|")
+
+
+if __name__ == "__main__":
+    main()
