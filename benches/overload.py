@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Answers per second as ever more connections pipeline their commands, and what a modest client sees beside them.
+"""Answers per second as the load grows past what three nodes can do, and what a modest client sees beside it.
 
     cargo build --profile dist --bin shoal && PEER=valkey-server benches/overload.py incr set-quorum
 
-The arguments are cases, by default all. Three nodes take the load; `get` reads through a gateway. PEER adds one Redis or Valkey.
-Each connection sends DEPTH commands, reads their replies, and begins again until DURATION seconds are over. Three connections about
-saturate the nodes. The modest client sends one such command every 10 ms. CONNECTIONS may be set, too.
+The arguments are cases, by default all; `get` reads through a gateway. PEER adds one Redis or Valkey. A connection sends DEPTH commands,
+and reads their replies. Three connections that do so without a pause show the capacity. Then 900 connections are offered multiples of it
+(LOADS) for DURATION seconds each. A pipeline that finds no free connection waits, as in an application's pool. The modest client sends one
+such command every 10 ms. PICTURE names a file for the curves of the last case.
 """
 
+import math
 import os
 import selectors
 import socket
@@ -16,11 +18,15 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
+from chart import text
 from harness import Connection, Machine, Word, encode, free_port, seeds, started
 
 DEPTH, DURATION = int(os.environ.get("DEPTH", "500")), float(os.environ.get("DURATION", "5"))
-CONNECTIONS = [int(it) for it in os.environ.get("CONNECTIONS", "3 30 300 900").split()]
+LOADS = [float(it) for it in os.environ.get("LOADS", "0.5 1 2 5 10").split()]
+CONNECTIONS = 900
+MIDDLE, END = 'text-anchor="middle"', 'text-anchor="end"'
 # Each has a reply of one line.
 CASES: dict[str, Callable[[str], list[Word]]] = {
     "incr": lambda key: ["INCR", f"count:{key}"],
@@ -43,33 +49,32 @@ def modest_p99(port: int, request: bytes) -> float:
     return 1000 * sorted(times)[len(times) * 99 // 100]
 
 
-def flood(clients: list[socket.socket], pipelines: list[bytes]) -> tuple[int, int]:
-    """Returns how many commands have succeeded, and how many have failed."""
-    selector, owed, sent, errors, end = selectors.DefaultSelector(), {}, 0, 0, time.monotonic() + DURATION
-
-    def send(client: socket.socket) -> None:
-        nonlocal sent
-        client.sendall(pipelines[sent % len(pipelines)])
-        owed[client], sent = DEPTH, sent + 1
-
+def flood(clients: list[socket.socket], pipelines: list[bytes], rate: float) -> tuple[int, int]:
+    """Offers so many commands a second. Returns how many have succeeded, and how many have failed."""
+    selector, free, owed, sent, errors, began = selectors.DefaultSelector(), list(clients), {}, 0, 0, time.monotonic()
     last_byte = dict.fromkeys(clients, b"\n")
     for client in clients:
         selector.register(client, selectors.EVENT_READ, client)
-        send(client)
-    while selector.get_map():
-        for key, _ in selector.select():
+    while (elapsed := time.monotonic() - began) < DURATION or len(free) < len(clients):
+        while free and elapsed < DURATION and sent * DEPTH < elapsed * rate:
+            client = free.pop()
+            client.sendall(pipelines[sent % len(pipelines)])
+            owed[client], sent = DEPTH, sent + 1
+        for key, _ in selector.select(0.001):
             client = key.data
             replies = client.recv(1 << 16) or sys.exit("a connection was closed")
             errors += (last_byte[client] + replies).count(b"\n-")
             owed[client], last_byte[client] = owed[client] - replies.count(b"\n"), replies[-1:]
             if not owed[client]:
-                (send if time.monotonic() < end else selector.unregister)(client)
+                free.insert(0, client)
     return sent * DEPTH - errors, errors
 
 
-def measure(name: str, servers: list[Connection], ports: list[int], command: Callable[[str], list[Word]]) -> None:
-    pipelines = [b"".join(encode(command(f"{n}:{key}")) for key in range(DEPTH)) for n in range(max(CONNECTIONS))]
-    for count in CONNECTIONS:
+def measure(name: str, servers: list[Connection], ports: list[int], command: Callable[[str], list[Word]]) -> list[tuple[float, float]]:
+    """For each of the loads, the successes a second and the p99 of the modest client."""
+    pipelines = [b"".join(encode(command(f"{n}:{key}")) for key in range(DEPTH)) for n in range(CONNECTIONS)]
+
+    def offer(load: str, count: int, rate: float) -> tuple[float, float]:
         with ProcessPoolExecutor(1) as aside, ExitStack() as stack:
             clients = [stack.enter_context(socket.create_connection(("127.0.0.1", ports[n % len(ports)]))) for n in range(count)]
             # Otherwise the modest client would wait behind them to be accepted.
@@ -78,24 +83,53 @@ def measure(name: str, servers: list[Connection], ports: list[int], command: Cal
                 client.recv(16)
             p99 = aside.submit(modest_p99, ports[0], encode(command("modest")))
             began, before = time.monotonic(), sum(it.milliseconds() for it in servers)
-            done, errors = flood(clients, pipelines)
-            took, used = time.monotonic() - began, (sum(it.milliseconds() for it in servers) - before) / 1000
-            print(f"| {name} | {count} | {done / took:,.0f} | {done / used:,.0f} | {errors:,} | {p99.result():.0f} ms |", flush=True)
+            done, errors = flood(clients, pipelines, rate)
+            ended, used = time.monotonic(), (sum(it.milliseconds() for it in servers) - before) / 1000
+            Connection(servers[0].process, ports[0]).ask(*command("new"))
+            times = f"{p99.result():.0f} ms | {1000 * (time.monotonic() - ended):.0f} ms"
+            print(f"| {name} | {load} | {done / (ended - began):,.0f} | {done / used:,.0f} | {errors:,} | {times} |", flush=True)
+            return done / (ended - began), p99.result()
+
+    capacity, _ = offer("3 connections", 3, math.inf)
+    return [offer(f"{load:g} times", CONNECTIONS, load * capacity) for load in LOADS]
+
+
+def draw(curves: dict[str, list[tuple[float, float]]]) -> str:
+    parts = [
+        '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 800 300" font-family="sans-serif" font-size="12">',
+        '<rect width="800" height="300" fill="white"/>',
+        text(400, 292, "Offered load, as a multiple of each side's capacity", MIDDLE),
+    ]
+    for panel, title in enumerate(["Answers a second", "p99 of a modest client, in ms"]):
+        left, highest = 70 + 400 * panel, max(point[panel] for curve in curves.values() for point in curve)
+        step = 10 ** math.floor(math.log10(highest / 4))
+        top, xs = 4 * step * math.ceil(highest / 4 / step), [left + 300 * load / max(LOADS) for load in LOADS]
+        parts += [text(left, 20, title), *(text(x, 270, f"{load:g}", MIDDLE) for x, load in zip(xs, LOADS, strict=True))]
+        for line in range(5):
+            parts += [f'<path d="M{left} {255 - 50 * line}h300" stroke="#ddd"/>', text(left - 6, 259 - 50 * line, f"{top * line / 4:,.0f}", END)]
+        for n, ((name, curve), colour) in enumerate(zip(curves.items(), ["#2166ac", "#e08214"], strict=False)):
+            points = " ".join(f"{x:.0f},{255 - 200 * point[panel] / top:.0f}" for x, point in zip(xs, curve, strict=True))
+            parts.append(f'<polyline points="{points}" fill="none" stroke="{colour}" stroke-width="2"/>')
+            parts.append(f'<text x="{left + 150 * n}" y="42" fill="{colour}">■ {name}</text>')
+    return "\n".join([*parts, "</svg>\n"])
 
 
 def main() -> None:
-    print("| | Connections | Successes a second | Per processor second | Errors | p99 of the modest client |\n" + "|---" * 6 + "|")
+    print("| | Load | Successes a second | Per processor second | Errors | p99 of the modest client | A new client afterwards |\n" + "|---" * 7 + "|")
     for case in sys.argv[1:] or CASES:
         with ExitStack() as stack:
             machine = Machine(stack)
             members = machine.three(0)
             gateways = [machine.node(3, 0, seeds(range(3))).ready()] if case == "get" else []
             servers = [Connection(it.process, it.port) for it in members + gateways]
-            measure(case, servers, [it.port for it in gateways or members], CASES[case])
+            curves = {"Shoal, three nodes": measure(case, servers, [it.port for it in gateways or members], CASES[case])}
             if (peer := os.environ.get("PEER")) and case != "set-quorum":
                 port = free_port()
                 with started(port, machine.directory / "peer.log", peer, "--bind", "127.0.0.1", "--port", str(port), "--save", "") as server:
-                    measure(f"{case}, {os.path.basename(peer)}", [server], [port], CASES[case])
+                    name = os.path.basename(peer)
+                    curves[f"one {name}"] = measure(f"{case}, {name}", [server], [port], CASES[case])
+    if picture := os.environ.get("PICTURE"):
+        Path(picture).write_text(draw(curves))
 
 
 if __name__ == "__main__":

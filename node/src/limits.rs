@@ -121,8 +121,6 @@ pub const ATOMIC_BATCH: usize = 256;
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
 /// About the least that a patch takes. No smaller value is compared with its base.
 pub(crate) const PATCH_BYTES: usize = 64;
-/// The result of an edit in place travels whole up to this size: owners store that quicker than they apply a patch.
-pub(crate) const UNPATCHED_IN_PLACE_BYTES: usize = 512;
 /// A string up to this size travels whole, and so does a renamed value. A patch would cost its owners more than it saves.
 pub const UNPATCHED_BYTES: usize = 1024;
 /// Values that a command on several hash slots fetches, together.
@@ -212,6 +210,10 @@ pub const MAX_CLIENTS: u64 = 1_000_000;
 pub const RESP_UNREAD_BYTES: usize = 128 * 1024 * 1024;
 /// Bytes of requests and replies held for all clients together unless set otherwise.
 pub const RESP_CLIENT_BYTES: usize = 256 * 1024 * 1024;
+/// Hints, links, transfers and old versions may take one part in so many of `max_memory` before clients get less.
+pub(crate) const BESIDE_STORE_PART: usize = 5;
+/// The same for the program itself. The manual's rule has another 96 MiB, for what arrives between two measurements.
+pub(crate) const PROGRAM_BYTES: usize = 32 * 1024 * 1024;
 /// A lower setting does not hold for the other protocols, so that their largest request and answer fit.
 pub(crate) const LEAST_BUFFER_BYTES: usize = 64 * 1024 * 1024;
 /// A request or reply of up to so many bytes is never refused for lack of them.

@@ -12,7 +12,7 @@ replicas: 3
 # Copies of each key. As many pods found the cluster, so keep this value: `shoal replicas` changes the copies later.
 owners: 3
 
-# Nodes fit max_memory to the memory limit: 1GiB for 2Gi. They start a thread for each core of a cpu limit. Without one they start two
+# Nodes fit max_memory to the memory limit: 1386MiB for 2Gi. They start a thread for each core of a cpu limit. Without one they start two
 # for each requested core, and at least four. `settings: { threads: 16 }` overrides both.
 resources:
   requests: { cpu: 500m }

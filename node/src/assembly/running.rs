@@ -74,6 +74,12 @@ impl RunningNode {
         self.core.live.clone()
     }
 
+    /// Tells it how much memory it takes, so that its clients get only what is left.
+    #[doc(hidden)]
+    pub fn note_resident(&self, bytes: u64) {
+        self.core.coordinator.buffers.note_resident(bytes as usize);
+    }
+
     /// The credentials that clients are asked for, to be replaced when they change.
     #[must_use]
     pub fn auth(&self) -> Arc<Auth> {

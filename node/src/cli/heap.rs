@@ -12,6 +12,8 @@ use tokio::{
 
 const MIB: u64 = 1 << 20;
 const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// A flood brings some tens of MiB in that time.
+const MEASURE_EVERY: Duration = Duration::from_millis(50);
 /// So much excess is left alone, and one part in [`TOLERATED_PART`] of the limit.
 const TOLERATED_BYTES: u64 = 48 * MIB;
 const TOLERATED_PART: u64 = 8;
@@ -32,6 +34,23 @@ pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
 }
 
 pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
+    tokio::select! {
+        biased;
+        never = measure(nodes) => never,
+        never = trim(nodes) => never,
+    }
+}
+
+/// Tells the nodes their memory, also during a compaction.
+async fn measure(nodes: &[&RunningNode]) -> Infallible {
+    loop {
+        sleep(MEASURE_EVERY).await;
+        let resident = resident_bytes().unwrap_or(0);
+        nodes.iter().for_each(|node| node.note_resident(resident / nodes.len() as u64));
+    }
+}
+
+async fn trim(nodes: &[&RunningNode]) -> Infallible {
     for node in nodes {
         node.on_each_core(shoal_heap::cache_blocks).await;
     }

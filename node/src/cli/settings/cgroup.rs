@@ -6,8 +6,6 @@
 use shoal_node::limits::{MIN_MEMORY_BYTES, RESP_CLIENT_BYTES};
 use std::{fs, path::Path};
 
-/// Memory for the program and its clients' buffers.
-const RESERVE: u64 = 512 << 20;
 /// Stands for the machine's memory where `/proc` hides it. Version 1 writes "no limit" as a larger number.
 const MOST_MEMORY: u64 = 1 << 62;
 
@@ -19,9 +17,11 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
     (limit <= machine_memory(root).unwrap_or(MOST_MEMORY)).then_some(limit)
 }
 
-/// The inverse of "limit the process to 1.5 × `max_memory` + 512 MiB", or a quarter of a small limit.
-pub(super) fn max_memory(limit: u64) -> u64 {
-    (limit.saturating_sub(RESERVE) / 3 * 2).max(limit / 4).max(MIN_MEMORY_BYTES)
+/// The inverse of the manual's rule for the memory of the process, or a quarter of a small limit. Keys that may not be evicted need
+/// a reserve beyond `max_memory`.
+pub(super) fn max_memory(limit: u64, evicts_all_keys: bool) -> u64 {
+    let (tenths, beside_mib) = if evicts_all_keys { (12, 384) } else { (15, 512) };
+    (limit.saturating_sub(beside_mib << 20).div_ceil(tenths) * 10).max(limit / 4).max(MIN_MEMORY_BYTES)
 }
 
 /// The usual default, or a quarter of a small limit. The largest value still fits.
@@ -124,8 +124,9 @@ mod tests {
 
     #[test]
     fn the_store_leaves_room_for_the_rest() {
-        let fitted = [32, 512, 2048, 65536].map(|mib| max_memory(mib << 20) >> 20);
-        assert_eq!(fitted, [16, 128, 1024, 43349]);
+        let fitted =
+            |evicts_all_keys| [32, 512, 2048, 65536].map(|mib| max_memory(mib << 20, evicts_all_keys) >> 20);
+        assert_eq!([false, true].map(fitted), [[16, 128, 1024, 43349], [16, 128, 1386, 54293]]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::{
     text::Reader,
     text_file,
 };
+use shoal_node::store::MemoryPolicy;
 use std::{collections::BTreeMap, path::Path};
 use toml::de::DeTable;
 
@@ -57,9 +58,12 @@ impl Layers {
 
     pub(super) fn within_cgroup_below(mut self, root: &Path) -> Self {
         let Some(limit) = cgroup::memory_limit(root) else { return self };
-        for (name, bytes) in
-            [("max_memory", cgroup::max_memory(limit)), ("client_memory", cgroup::client_memory(limit))]
-        {
+        let evicts_all_keys =
+            matches!(MemoryPolicy::named(&self.value("eviction_policy")), Some(MemoryPolicy::AllKeys(_)));
+        for (name, bytes) in [
+            ("max_memory", cgroup::max_memory(limit, evicts_all_keys)),
+            ("client_memory", cgroup::client_memory(limit)),
+        ] {
             if let Some(value) = self.values.get_mut(name).filter(|value| value.origin == DEFAULTS) {
                 value.text = Some(format!("{}MiB", bytes >> 20));
                 value.origin = format!("cgroup limit of {}MiB", limit >> 20);

@@ -2,6 +2,11 @@
 //!
 //! RESP makes room by closing its largest clients, and the other protocols refuse what finds none. Each of these two sides may use
 //! what the other leaves of `client_memory`, and a quarter of it in any case. So stalled clients of one cannot shut the other out.
+//!
+//! All memory beside the store shares one budget: `client_memory`, a fifth of `max_memory`, and the program's own. Hints, links, transfers,
+//! old versions and the allocator come first, because their work has begun. What they take is measured, and clients get the rest.
+//!
+//! **Rejected:** an account for each of those. They share bytes with the store and with each other, and none sees fragmentation.
 
 use crate::{coordinator::CoordinatorError, limits, runtime_config::RuntimeConfig};
 use bytes::Bytes;
@@ -18,6 +23,8 @@ struct Counts {
     live: Arc<RuntimeConfig>,
     resp: Account,
     others: Account,
+    /// By how much everything else exceeds its part of the budget.
+    overdraft: AtomicUsize,
 }
 
 /// A sum of bytes. Clones share it.
@@ -33,7 +40,12 @@ pub(crate) struct Room {
 
 impl Buffers {
     pub(crate) fn new(live: Arc<RuntimeConfig>) -> Self {
-        Self(Arc::new(Counts { live, resp: Account::default(), others: Account::default() }))
+        Self(Arc::new(Counts {
+            live,
+            resp: Account::default(),
+            others: Account::default(),
+            overdraft: 0.into(),
+        }))
     }
 
     /// What RESP clients hold.
@@ -44,7 +56,26 @@ impl Buffers {
     /// What they may hold.
     #[inline]
     pub(crate) fn resp_limit(&self) -> usize {
-        left_by(&self.0.others, self.0.live.client_memory())
+        left_by(&self.0.others, self.client_memory())
+    }
+
+    /// Notes how much memory the whole node takes.
+    pub(crate) fn note_resident(&self, bytes: usize) {
+        let Counts { live, resp, others, overdraft } = &*self.0;
+        let store = live.max_memory() as usize;
+        let granted = store + store / limits::BESIDE_STORE_PART + limits::PROGRAM_BYTES;
+        overdraft.store(bytes.saturating_sub(granted + resp.bytes() + others.bytes()), Relaxed);
+    }
+
+    /// What the budget leaves of `client_memory`. The largest request and answer still fit.
+    #[inline]
+    fn client_memory(&self) -> usize {
+        match self.0.live.client_memory() {
+            usize::MAX => usize::MAX,
+            set => {
+                set.saturating_sub(self.0.overdraft.load(Relaxed)).max(set.min(limits::LEAST_BUFFER_BYTES))
+            }
+        }
     }
 
     /// What the clients of the other protocols hold.
@@ -67,8 +98,8 @@ impl Buffers {
 
     /// Checks whether these may hold so many more `bytes`. A small request or reply always passes.
     pub(crate) fn check(&self, bytes: usize) -> Result<(), CoordinatorError> {
-        let Counts { live, resp, others } = &*self.0;
-        let limit = || match live.client_memory() {
+        let Counts { resp, others, .. } = &*self.0;
+        let limit = || match self.client_memory() {
             // "No limit" holds only for RESP.
             usize::MAX => limits::HTTP_BUFFER_BYTES,
             budget => left_by(resp, budget.max(limits::LEAST_BUFFER_BYTES)),
@@ -135,6 +166,17 @@ mod tests {
     use crate::test_support::live;
 
     const ALL: usize = limits::RESP_CLIENT_BYTES;
+
+    #[test]
+    fn clients_get_what_the_rest_of_the_node_leaves() {
+        let buffers = Buffers::new(live().into());
+        let (held, store) = (buffers.resp().room(10 << 20), buffers.0.live.max_memory() as usize);
+        let limit_beside = |mib: usize| {
+            buffers.note_resident(store + store / 5 + limits::PROGRAM_BYTES + held.bytes() + (mib << 20));
+            buffers.resp_limit() >> 20
+        };
+        assert_eq!([100, 1_000, 0].map(limit_beside), [156, 64, 256]);
+    }
 
     #[test]
     fn each_side_gets_what_the_other_leaves_and_at_least_a_quarter() {
