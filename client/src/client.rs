@@ -205,13 +205,15 @@ impl Client {
     /// See [`ClientError`].
     pub async fn delete(&self, key: Key, options: &CallOptions) -> Result<Deleted, ClientError> {
         let request = kv::DeleteRequest {
-            key: key.into_bytes(),
+            key: key.to_bytes(),
             consistency: self.level(options),
             deadline_ms: 0,
             tag: tag(options),
             session: None,
         };
-        self.call(Op::Delete(request), options).await?.try_into()
+        let answer = self.call(Op::Delete(request), options).await;
+        self.shared.loads.outdate(&key);
+        answer?.try_into()
     }
 
     /// Changes when a key expires, to `ttl` from now or to never, without touching its value. A change of expiry keeps

@@ -51,7 +51,6 @@ pub(crate) struct Flight {
     key: Key,
     state: Arc<Mutex<State>>,
     landed: watch::Sender<Option<Landed>>,
-    is_shared: bool,
 }
 
 /// A place among those who wait for a load.
@@ -79,17 +78,17 @@ impl Loads {
         }
         let (landed, flight) = watch::channel(None);
         state.flights.insert(key.clone(), flight);
-        Boarding::Lead(Flight { key: key.clone(), state: self.state.clone(), landed, is_shared: true })
+        Boarding::Lead(Flight { key: key.clone(), state: self.state.clone(), landed })
     }
 
     /// Begins a second load of a key, which nobody can join.
     pub(crate) fn unshared(&self, key: &Key) -> Flight {
-        Flight {
-            key: key.clone(),
-            state: self.state.clone(),
-            landed: watch::channel(None).0,
-            is_shared: false,
-        }
+        Flight { key: key.clone(), state: self.state.clone(), landed: watch::channel(None).0 }
+    }
+
+    /// Lets nobody else join the load of a key that was deleted. It may have read the source before the change.
+    pub(crate) fn outdate(&self, key: &Key) {
+        self.state.lock().flights.remove(key);
     }
 
     /// How many loads have ended so far.
@@ -122,7 +121,7 @@ impl Flight {
 impl Drop for Flight {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        if self.is_shared {
+        if state.flights.get(&self.key).is_some_and(|it| it.same_channel(&self.landed.subscribe())) {
             state.flights.remove(&self.key);
         }
         state.ended += 1;

@@ -3,6 +3,7 @@
 use crate::support::cluster::TestCluster;
 use shoal_client::{Cache, Error};
 use std::{io, sync::Mutex, time::Duration};
+use tokio::sync::Notify;
 
 pub(super) async fn open(cluster: &TestCluster, node: usize) -> Cache {
     let address = cluster.nodes[node].config.listen.grpc;
@@ -39,5 +40,26 @@ async fn a_lock_passes_to_the_next_client_when_its_guard_is_dropped() -> Result<
     let second = other.lock("job", ttl).await?;
     assert!(second.token() > token);
     assert!(second.unlock().await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_shares_no_load_from_before_a_deletion() -> Result<(), Error<io::Error>> {
+    let cluster = TestCluster::start(1).await;
+    let (cache, has_begun) = (open(&cluster, 0).await, Notify::new());
+    let outdated = cache.get_or_load("row", async || {
+        has_begun.notify_one();
+        std::future::pending::<io::Result<&str>>().await
+    });
+    let later = async {
+        has_begun.notified().await;
+        cache.delete("row").await?;
+        cache.get_or_load("row", async || io::Result::Ok("new")).timeout(Duration::from_secs(30)).await
+    };
+    tokio::select! {
+        biased;
+        result = async { outdated.await } => panic!("the first load has ended: {result:?}"),
+        row = later => assert_eq!(row?, "new"),
+    }
     Ok(())
 }
