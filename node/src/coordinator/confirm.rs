@@ -6,7 +6,7 @@
 //! Only its leader can tell what has become of an edit at ONE. So nothing counts while a leader is silent that this node has used.
 
 use super::{Coordinator, RequestOptions, order_timeout};
-use crate::mutant;
+use crate::{limits, mutant};
 use futures::{FutureExt as _, future::join_all};
 use shoal_membership::{ClusterView, ring};
 use shoal_peer::message::{ConfirmWrites, ConfirmWritesSince, PeerError, Ping};
@@ -55,13 +55,19 @@ impl Coordinator {
 
 impl Confirmation<'_> {
     /// How many owners beside one hold the earlier writes of `keyspace`, in the vnode that has the fewest. It counts again until they are
-    /// `wanted`, or all, or `timeout` is over.
+    /// `wanted`, or all, or `timeout` is over. Without one it counts once.
     pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> Copies {
-        let deadline = Instant::now() + timeout;
+        let (deadline, mut last) = (Instant::now() + timeout, Copies::Unknown);
         loop {
             let view = self.coordinator.cluster.view();
             let Some(table) = view.record().map(|record| record.table()) else { return Copies::Held(0) };
-            let holders = match self.holders(&view).await {
+            let left = if timeout.is_zero() {
+                limits::REQUEST_TIMEOUT
+            } else {
+                deadline.saturating_duration_since(Instant::now())
+            };
+            let Ok(holders) = tokio::time::timeout(left, self.holders(&view)).await else { return last };
+            let holders = match holders {
                 Ok(holders) => holders,
                 Err(Copies::Unknown) if Instant::now() + PAUSE <= deadline => {
                     sleep(PAUSE).await;
@@ -74,8 +80,9 @@ impl Confirmation<'_> {
                 Some(slot) => count(ring::vnode_of_slot(slot, table.vnodes())),
                 None => (0..table.vnodes()).map(Vnode).map(count).min().unwrap_or(0),
             };
+            last = Copies::Held(owners.saturating_sub(1));
             if owners > wanted || owners == table.replicas() || Instant::now() + PAUSE > deadline {
-                return Copies::Held(owners.saturating_sub(1));
+                return last;
             }
             sleep(PAUSE).await;
         }

@@ -269,6 +269,11 @@ impl Coordinator {
         tokio::time::timeout(left, time.wait_trusted()).await.map_err(|_| CoordinatorError::NoTime)
     }
 
+    /// The zone of this node.
+    pub(crate) fn zone(&self) -> String {
+        self.cluster.me().zone
+    }
+
     /// Whether owners may be asked for something that no request needs: where many are slow, it would make them slower.
     fn may_add(&self) -> bool {
         let granted = self.budget.spend();

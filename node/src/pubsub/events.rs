@@ -60,6 +60,19 @@ impl Bus {
         }
     }
 
+    /// Whether `message` is an event of a key whose first living owner is another node.
+    pub(crate) fn is_event_of_other_node(&self, Message { channel, payload, .. }: &Message) -> bool {
+        let key = || {
+            let by_key = channel.strip_prefix(b"__keyspace@");
+            let mut parts =
+                by_key.or_else(|| channel.strip_prefix(b"__keyevent@"))?.splitn(2, |byte| *byte == b':');
+            let number: u8 = str::from_utf8(parts.next()?.strip_suffix(b"__")?).ok()?.parse().ok()?;
+            let name = if by_key.is_some() { parts.next()? } else { payload };
+            self.cluster.databases().keyspace(Database::new(number)?).key(name).ok()
+        };
+        key().is_some_and(|key| !self.is_first_owner(key.as_bytes()))
+    }
+
     fn is_first_owner(&self, key: &[u8]) -> bool {
         let view = self.cluster.glance();
         let mut owners = view.vnode_of(key).into_iter().flat_map(|vnode| view.owners(vnode));

@@ -140,6 +140,11 @@ impl RuntimeConfig {
         self.memory_policy
     }
 
+    /// Whether every client of the RESP port is a cluster client.
+    pub(crate) fn cluster_strict(&self) -> bool {
+        self.values.cluster_strict.load(Relaxed) != 0
+    }
+
     /// Whether `PUBLISH` and `PUBSUB` count the subscribers of all nodes, in every database.
     pub(crate) fn cluster_pubsub(&self) -> bool {
         self.values.cluster_pubsub.load(Relaxed) != 0

@@ -65,6 +65,7 @@ live_settings! { |config|
     client_memory, "maxmemory-clients", Bytes, 0..=u64::MAX => config.clients.client_memory;
     notify_keyspace_events, "notify-keyspace-events", Events, 0..=u64::MAX => first(config, "notify_keyspace_events", Notation::Events).unwrap_or(0);
     cluster_pubsub, "", Switch, 0..=1 => first(config, "cluster_pubsub", Notation::Switch).unwrap_or(0);
+    cluster_strict, "", Switch, 0..=1 => first(config, "cluster_strict", Notation::Switch).unwrap_or(0);
     redeliver_pops, "", Switch, 0..=1 => first(config, "redeliver_pops", Notation::Switch).unwrap_or(0);
     dump_format, "", Format, 0..=Format::ALL.len() as u64 - 1 => first(config, "dump_format", Notation::Format).unwrap_or(Format::Valkey9 as u64);
     log, "loglevel", Log, 0..=5 => AS_STARTED;

@@ -225,7 +225,16 @@ const KEPT: &Edges = &[
         ],
     ),
     ("shoal_store", &["shoal_node::limits", "shoal_node::store", "shoal_store"]),
-    ("std::env", &["shoal::cli", "shoal_benches", "shoal_membership::hooks::mutant", "shoal_sim"]),
+    (
+        "std::env",
+        &[
+            "shoal::cli",
+            "shoal_benches",
+            "shoal_membership::hooks::mutant",
+            "shoal_node::frontend::resp::command::server",
+            "shoal_sim",
+        ],
+    ),
     (
         "std::fs",
         &[

@@ -43,6 +43,9 @@ const CLUSTER: &[Command] = &[
     Command::node("CLUSTER|NODES", 2, Handler::Cluster)
         .doc("", "Lists the nodes with their slots")
         .flags(ANY_TIME),
+    Command::node("CLUSTER|REPLICAS", 3, Handler::Cluster)
+        .doc("node-id", "Lists nothing: every node is a primary")
+        .flags(ADMIN | STALE),
     Command::node("CLUSTER|SHARDS", 2, Handler::Cluster)
         .doc("", "Lists the ranges of slots with their owners and their health")
         .flags(ANY_TIME),

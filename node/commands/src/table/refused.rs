@@ -19,7 +19,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::refused("REPLICAOF", REPLICATION),
     Command::refused("SLAVEOF", REPLICATION),
     Command::refused("SYNC", REPLICATION),
-    Command::refused("WAITAOF", REPLICATION),
     Command::refused("BGREWRITEAOF", PERSISTENCE),
     Command::refused("BGSAVE", PERSISTENCE),
     Command::refused("LASTSAVE", PERSISTENCE),
@@ -63,6 +62,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::unknown("VREM"),
     Command::unknown("VSETATTR"),
     Command::unknown("VSIM"),
+    // Redisson sends it before its first lock, and takes no other error than that of an unknown command.
+    Command::unknown("WAITAOF"),
     Command::unknown("XACKDEL"),
     Command::unknown("XCFGSET"),
     Command::unknown("XDELEX"),

@@ -156,6 +156,8 @@ settings! {
     notify_keyspace_events: EventClasses = "", "LETTERS";
     /// PUBLISH and PUBSUB count the subscribers of all nodes in every database, as in a single-slot one
     cluster_pubsub: bool = "false", "BOOL";
+    /// The RESP port counts, lists and announces only the slots of this node, as a master of Redis Cluster does
+    cluster_strict: bool = "false", "BOOL";
     /// Return an element to its list if the node of its BLPOP, BRPOP or BLMPOP dies; it may then be delivered twice
     redeliver_pops: bool = "false", "BOOL";
     /// How DUMP writes hashes with expiring fields: for valkey 9, for redis 7.4, or portable, which drops their expiries

@@ -114,6 +114,8 @@ pub struct RespFrontend {
     stats: CommandStats,
     /// Of commands, bytes read and bytes written.
     rates: Mutex<[Load; 3]>,
+    /// The most `used_memory` that `INFO` has reported.
+    peak_memory: Mutex<u64>,
     pause: Pause,
     redirects: Redirects,
     scripts: Arc<Scripts>,
@@ -193,6 +195,7 @@ impl RespFrontend {
             tracker: Arc::default(),
             stats: CommandStats::default(),
             rates: Mutex::default(),
+            peak_memory: Mutex::default(),
             pause: Pause::default(),
             redirects: Redirects::default(),
             scripts: Arc::default(),
@@ -257,6 +260,13 @@ impl RespFrontend {
             () = idle_clients => {}
             _ = futures::future::join(blocked_clients, self.follow_leaders()) => {}
         }
+    }
+
+    /// Returns the peak, which these `bytes` may raise.
+    fn note_memory(&self, bytes: u64) -> u64 {
+        let mut peak = self.peak_memory.lock();
+        *peak = bytes.max(*peak);
+        *peak
     }
 
     fn note_rates(&self, at: Duration) {

@@ -16,6 +16,7 @@ mod grpc_bad_input;
 mod grpc_cancellation;
 mod http;
 mod keyspace;
+mod libraries;
 mod limits;
 mod memcached;
 mod memcached_binary;

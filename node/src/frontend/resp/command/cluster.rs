@@ -53,13 +53,15 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
         context.frontend.redirects.asks(&context.session.peer);
     }
     // Libraries give each node one role, and scan only primaries.
-    let owners = if super::slots::takes_no_replicas(context.session) { 1 } else { usize::MAX };
+    let owners =
+        if super::slots::takes_no_replicas(context.frontend, context.session) { 1 } else { usize::MAX };
     match (request.subcommand(), request.len()) {
         ("SLOTS", 2) => slots(info, owners, writer),
         ("SHARDS", 2) => shards(info, owners, writer),
         ("NODES", 2) => writer.text(&nodes(info)),
         ("INFO", 2) => writer.text(&summary(info)),
         ("MYID", 2) => writer.bulk(info.me().redis_id.as_bytes()),
+        ("REPLICAS", 3) => writer.array(0),
         ("LINKS", 2) => links(info, context.frontend.backend.now(), writer),
         ("KEYSLOT", 3) => {
             let single = context.frontend.backend.single_slot(context.session.keyspace);

@@ -153,7 +153,7 @@ fn node(
         Handler::HotKeys => Local(diagnosis::hot_keys),
         Handler::IdleTime => Async(|f, r, caller| Box::pin(object::idle_time(f, r, caller))),
         Handler::Info => Local(server::info),
-        Handler::Keys => Plan(keyspace::keys(request)?),
+        Handler::Keys => Plan(slots::keys(frontend, session, request)),
         Handler::KeysInSlot => Plan(cluster::list_keys(request)?),
         Handler::Latency => Local(diagnosis::latency),
         Handler::Level => Local(consistency::cl),

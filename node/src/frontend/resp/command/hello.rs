@@ -50,7 +50,7 @@ pub(super) fn hello(context: &mut Context<'_>, request: &Request) -> Result<(), 
     if let Some((name, secret)) = proof {
         acl::prove(context, name, secret)?;
     }
-    let Context { session, writer, .. } = context;
+    let Context { frontend, session, writer, .. } = context;
     if session.identity.is_none() {
         return Err(CommandError::HelloUnproven);
     }
@@ -61,7 +61,11 @@ pub(super) fn hello(context: &mut Context<'_>, request: &Request) -> Result<(), 
     }
     session.name = name.unwrap_or_else(|| std::mem::take(&mut session.name));
     writer.set_protocol(session.protocol);
-    write_hello(writer, session.id, &[("mode", session.mode.name()), ("role", "master")]);
+    let zone = frontend.dispatcher.as_ref().map(|it| it.coordinator.zone());
+    let mut fields = vec![("mode", session.mode.name()), ("role", "master")];
+    // As in Valkey, only if it is set.
+    fields.extend(zone.as_deref().filter(|zone| *zone != "default").map(|zone| ("availability_zone", zone)));
+    write_hello(writer, session.id, &fields);
     Ok(())
 }
 

@@ -16,7 +16,7 @@ use crate::{
     operations::{KeyFilter, ScanRequest},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Keyspace, Value, ValueType};
+use shoal_proto::types::{Key, Keyspace, Value, ValueType};
 
 /// How many keys a step of a scan looks at unless it is told.
 const COUNT: u32 = 10;
@@ -73,11 +73,13 @@ pub(super) fn scan(request: &Request) -> Result<Plan, CommandError> {
 }
 
 /// `KEYS pattern`
-pub(super) fn keys(request: &Request) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Keys(KeyFilter::Glob(request.shared(1))), |reply, _| match reply {
-        Reply::Scanned(page) if page.cursor == 0 => Answer::keys(page.keys),
+pub(super) fn keys(request: &Request, is_listed: impl Fn(&Key) -> bool + Send + Sync + 'static) -> Plan {
+    Plan::capturing(Command::Keys(KeyFilter::Glob(request.shared(1))), move |reply, _| match reply {
+        Reply::Scanned(page) if page.cursor == 0 => {
+            Answer::keys(page.keys.into_iter().filter(&is_listed).collect())
+        }
         _ => Answer::Untold("ERR there are too many keys for one answer of KEYS: use SCAN"),
-    }))
+    })
 }
 
 /// `RANDOMKEY`

@@ -45,7 +45,7 @@ pub(super) fn publish(
 /// Whether counts cover the whole cluster. A cluster client adds up those of all nodes.
 pub(super) fn counts_cluster(frontend: &RespFrontend, session: &Session) -> bool {
     (session.is_single_slot || frontend.live.cluster_pubsub())
-        && !is_cluster_client(session)
+        && !is_cluster_client(frontend, session)
         && !session.reads_replicas
 }
 

@@ -12,7 +12,11 @@ use crate::{
 };
 use shoal_commands::REDIS_VERSION;
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
-use std::{fmt::Write as _, time::Duration};
+use std::{
+    env::consts::{ARCH, OS},
+    fmt::Write as _,
+    time::Duration,
+};
 
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
@@ -30,7 +34,7 @@ pub(super) fn role(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     Ok(())
 }
 
-/// `WAIT numreplicas timeout`. Within a transaction it counts once.
+/// `WAIT numreplicas timeout`. Within a transaction it counts once. It does not count if no replica is wanted, or beyond its timeout.
 pub(super) async fn wait(
     frontend: &RespFrontend,
     request: Request,
@@ -44,6 +48,9 @@ pub(super) async fn wait(
     };
     let (since, now, wanted) =
         (*caller.waited.lock(), frontend.backend.now(), wanted.try_into().unwrap_or(0));
+    if wanted == 0 {
+        return Ok(Answer::Integer(0));
+    }
     let answer = match frontend.coordination().await_copies(caller.keyspace, since, wanted, patience).await {
         Copies::Unknown => return Ok(Answer::Integer(0)),
         Copies::Held(copies) => Ok(Answer::Integer(copies as i64)),
@@ -138,6 +145,7 @@ fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Line
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", mode.name().into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
+        ("os", format!("{}{} {ARCH}", OS[..1].to_uppercase(), &OS[1..])),
         ("arch_bits", usize::BITS.to_string()),
         ("io_uring", if frontend.has_io_uring { "yes" } else { "no" }.into()),
         ("node_id", status.me.to_string()),
@@ -159,9 +167,12 @@ fn client_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
 }
 
 fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
+    let peak = frontend.note_memory(stats.bytes);
     let mut lines = vec![
         ("used_memory", stats.bytes.to_string()),
         ("used_memory_human", human(stats.bytes)),
+        ("used_memory_peak", peak.to_string()),
+        ("used_memory_peak_human", human(peak)),
         ("maxmemory", stats.max_bytes.to_string()),
         ("maxmemory_human", human(stats.max_bytes)),
         ("maxmemory_policy", frontend.live.redis_policy().into()),

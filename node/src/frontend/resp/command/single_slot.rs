@@ -1,6 +1,10 @@
 //! Has the leader of a single-slot database run every command on its keys, so that each is atomic and all have one order.
 
-use super::{Row, atomic, error::CommandError, slots::is_cluster_client};
+use super::{
+    Row, atomic,
+    error::CommandError,
+    slots::{is_cluster_client, is_strict},
+};
 use crate::{
     coordinator::RequestOptions,
     frontend::{
@@ -36,6 +40,9 @@ pub(super) fn lead(
         return Ok(false);
     }
     if !row.runs_in_programs() || session.with_outcome {
+        return Ok(false);
+    }
+    if row.has(LISTS) && is_strict(frontend, session) {
         return Ok(false);
     }
     let operations = operations(session, plan)?;
@@ -113,7 +120,7 @@ fn wants_order(
     }
     if row.has(LISTS) {
         let counts_own_slots = matches!(plan.commands, Commands::One(Command::CountSlots(_)));
-        return !is_cluster_client(session) && !counts_own_slots;
+        return !is_cluster_client(frontend, session) && !counts_own_slots;
     }
     let levels =
         operations.iter().map(|(operation, key)| frontend.coordination().level_of(*operation, key, options));

@@ -1,7 +1,7 @@
 //! Commands about the slots for which `CLUSTER SLOTS` names this node first.
 //!
 //! Cluster clients send `SCAN` and `DBSIZE` to every node and add the answers up; plain clients ask one node. Both send the
-//! same bytes, and a wrong guess would hide keys from a plain client. So only a client's name makes it a cluster client.
+//! same bytes, and a wrong guess would hide keys from a plain client. So only `cluster_strict`, or a client's name, makes it a cluster client.
 
 use super::{
     cluster::{self, SLOTS, told_ranges},
@@ -25,16 +25,21 @@ use crate::{
     operations::Slots,
 };
 use shoal_proto::types::Keyspace;
-use std::{cmp::Reverse, ops::RangeInclusive};
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive};
 
 const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
 /// Slots that `ORDERBY` returns without a `LIMIT`, as in Valkey.
 const DEFAULT_LIMIT: usize = 16;
 
 /// GLIDE is none: it may have its slots from a node of an earlier release, scan only some nodes, and miss keys.
-pub(super) fn is_cluster_client(session: &Session) -> bool {
+pub(super) fn is_cluster_client(frontend: &RespFrontend, session: &Session) -> bool {
     let is_named = session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client");
-    is_named && session.mode == Mode::Cluster && !is_glide(session)
+    is_strict(frontend, session) || (is_named && session.mode == Mode::Cluster && !is_glide(session))
+}
+
+/// Whether its port counts, lists and announces only this node's slots.
+pub(in crate::frontend::resp) fn is_strict(frontend: &RespFrontend, session: &Session) -> bool {
+    session.mode == Mode::Cluster && frontend.live.cluster_strict()
 }
 
 fn is_glide(session: &Session) -> bool {
@@ -47,7 +52,7 @@ pub(super) fn adds_sizes(frontend: &RespFrontend, session: &Session) -> bool {
     let manages = |other: &Session| {
         other.name == "glide_management_connection" && host(&other.peer) == host(&session.peer)
     };
-    is_cluster_client(session)
+    is_cluster_client(frontend, session)
         || is_glide(session)
             && session.mode == Mode::Cluster
             && !session.has_asked_role
@@ -56,8 +61,8 @@ pub(super) fn adds_sizes(frontend: &RespFrontend, session: &Session) -> bool {
 
 /// Whether `CLUSTER SLOTS` and `SHARDS` show only first owners. A cluster client must take every node for a primary. GLIDE gives
 /// each node one shard: with replicas, it would send all keys to one node.
-pub(super) fn takes_no_replicas(session: &Session) -> bool {
-    is_cluster_client(session) || is_glide(session)
+pub(super) fn takes_no_replicas(frontend: &RespFrontend, session: &Session) -> bool {
+    is_cluster_client(frontend, session) || is_glide(session)
 }
 
 fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {
@@ -75,13 +80,23 @@ pub(super) fn scan(
     request: &Request,
 ) -> Result<Plan, CommandError> {
     let mut plan = keyspace::scan(request)?;
-    if is_cluster_client(session) {
+    if is_cluster_client(frontend, session) {
         plan = over(own_slots(&*frontend.info, EVERY_SLOT), plan);
     }
     if session.keyspace != Keyspace::FIRST {
         plan.relocate(session.keyspace)?;
     }
     Ok(plan)
+}
+
+/// `KEYS`
+pub(super) fn keys(frontend: &RespFrontend, session: &Session, request: &Request) -> Plan {
+    let own = is_strict(frontend, session)
+        .then(|| BTreeSet::from_iter(own_slots(&*frontend.info, EVERY_SLOT).iter()));
+    let (info, single) = (frontend.info.clone(), frontend.backend.single_slot(session.keyspace));
+    keyspace::keys(request, move |key| {
+        own.as_ref().is_none_or(|own| own.contains(&single.unwrap_or_else(|| info.key_slot(key.as_bytes()))))
+    })
 }
 
 /// `CLUSTERSCAN`

@@ -68,7 +68,13 @@ impl Connection<'_> {
         if let Some(answer) = self.outbox.take_kept() {
             self.write(answer);
         }
+        let mut may_have_news = self.session.news.is_some();
         let turn = loop {
+            // A busy client has a request under way at the end of every turn.
+            if may_have_news && self.is_between_replies() {
+                may_have_news = false;
+                self.tell_news();
+            }
             if self.wrong_passwords > wrong_passwords {
                 break Turn::Rest;
             }

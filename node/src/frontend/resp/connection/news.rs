@@ -2,6 +2,7 @@
 
 use super::Connection;
 use crate::{
+    frontend::resp::command::is_strict,
     frontend::{
         Command,
         resp::{
@@ -36,7 +37,11 @@ impl Connection<'_> {
             news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
             let listens = session.protocol == Protocol::Resp3 || session.only_listens();
             if listens && session.identity.is_some() {
-                news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity).write(&mut writer);
+                let mut messages = news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity);
+                if let Some(bus) = self.frontend.bus.as_ref().filter(|_| is_strict(self.frontend, session)) {
+                    messages.retain(|message| !bus.is_event_of_other_node(message));
+                }
+                messages.write(&mut writer);
             } else {
                 news.take_messages(usize::MAX);
             }
@@ -72,7 +77,7 @@ impl Connection<'_> {
     }
 
     /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
-    fn is_between_replies(&self) -> bool {
+    pub(super) fn is_between_replies(&self) -> bool {
         (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
             && !self.outbox.has_kept()
             && !matches!(self.session.transaction, Phase::Asking | Phase::Running)

@@ -51,9 +51,13 @@ impl Mailbox {
     /// Drops the messages that the client may not receive.
     pub(in crate::frontend::resp) fn visible_to(mut self, identity: Option<&Identity>) -> Self {
         if let Some(permissions) = identity.and_then(Identity::restrictions) {
-            self.messages.retain(|(message, _)| permissions.may_receive(&message.channel, &message.payload));
+            self.retain(|message| permissions.may_receive(&message.channel, &message.payload));
         }
         self
+    }
+
+    pub(in crate::frontend::resp) fn retain(&mut self, keeps: impl Fn(&Message) -> bool) {
+        self.messages.retain(|(message, _)| keeps(message));
     }
 
     pub(in crate::frontend::resp) fn write(&self, writer: &mut Writer<'_>) {

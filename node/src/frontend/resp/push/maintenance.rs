@@ -83,7 +83,9 @@ pub(in crate::frontend::resp) fn moving(
 fn can_move(session: &Session, asked: Notifications) -> bool {
     let has_changed =
         session.subscriptions.is_some() || session.monitors || session.database != asked.database;
-    session.consistency.is_none() && !session.with_outcome && !(has_changed && is_node_redis(session))
+    // Lettuce takes a moved connection for that of the old node, and dials only the new address, whatever Sentinel says.
+    let is_misled = session.library.starts_with(b"Lettuce") || (has_changed && is_node_redis(session));
+    session.consistency.is_none() && !session.with_outcome && !is_misled
 }
 
 fn is_node_redis(session: &Session) -> bool {

@@ -170,6 +170,8 @@ impl Connection<'_> {
                 self.name = checked_name(request.shared(2), "Client names")?;
                 writer.ok();
             }
+            // No key can be read here, so there is nothing to track, touch or evict.
+            (b"TRACKING" | b"NO-TOUCH" | b"NO-EVICT", 3..) => writer.ok(),
             (b"SETINFO", 4) => {
                 if is(request.argument(2), "LIB-NAME") {
                     self.library = checked_name(request.shared(3), "lib-name")?;

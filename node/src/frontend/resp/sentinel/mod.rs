@@ -96,11 +96,9 @@ impl SentinelFrontend {
         };
         let (mut shutdown, mut rosters) = (pin!(shutdown), self.failover.subscribe());
         let mut connection = Connection::new(&self, place.number, peer);
-        let (mut parser, mut input) = (Parser::new(), BytesMut::new());
+        let (mut parser, mut input) = (Parser::for_unproven(limits::SENTINEL_SUBSCRIPTIONS), BytesMut::new());
         // Nobody has to authenticate here, so only the first request has a deadline.
         let (mut silence, mut has_asked) = (pin!(sleep(limits::UNPROVEN_PATIENCE)), false);
-        // No request here is larger than a password.
-        parser.grant(false);
         while !connection.is_closing {
             let roster = rosters.borrow_and_update().clone();
             if roster.reach.is_cut_off() && !connection.takes_empty_list() {
@@ -200,6 +198,7 @@ impl<'a> Connection<'a> {
     /// Lettuce subscribes so at every sentinel, asks only one, picks its name from the events, and moves only upon one.
     fn hears_everything(&self) -> bool {
         self.patterns.contains(&b"*"[..])
+            || (self.channels.contains(&b"+switch-master"[..]) && self.channels.contains(&b"+sdown"[..]))
     }
 
     /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so names that

@@ -17,6 +17,8 @@ pub struct Parser {
     state: State,
     /// The client has still to authenticate.
     is_unproven: bool,
+    /// Arguments that such a client may send beyond the usual ones.
+    further_arguments: usize,
 }
 
 /// What the parser found.
@@ -103,6 +105,11 @@ impl Parser {
         self.is_unproven = !is_proven;
     }
 
+    /// A parser for clients that never authenticate, and may send so many short arguments more than others before they do.
+    pub(in crate::frontend::resp) fn for_unproven(further_arguments: usize) -> Self {
+        Self { is_unproven: true, further_arguments, ..Self::new() }
+    }
+
     /// Takes the next request off the front of `buffer`; `None` when more bytes are needed.
     ///
     /// # Errors
@@ -164,7 +171,7 @@ impl Parser {
         if missing > limits::RESP_ARGUMENTS {
             return Err(ProtocolError::MultibulkLength);
         }
-        if self.is_unproven && missing > limits::UNPROVEN_ARGUMENTS {
+        if self.is_unproven && missing > limits::UNPROVEN_ARGUMENTS + self.further_arguments {
             return Err(ProtocolError::UnprovenMultibulkLength);
         }
         let spans = Spans::with_capacity(missing.min(limits::RESP_TRUSTED_CAPACITY));
