@@ -67,9 +67,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 connection.give_way().await;
             }
             let (mut turn, received) = connection.turn();
-            if received > 0
-                && let Some(sent) = connection.dispatcher.and_then(|it| it.coordinator.send_before_replies())
-            {
+            if let Some(sent) = connection.dispatcher.and_then(|it| it.coordinator.send_before_replies()) {
                 sent.await;
             }
             if turn == Turn::Rest {
@@ -131,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 count = push(&mut self.writer, output), if unflushed || (!output.is_empty() && held_until.is_none()) => {
                     self.wrote(count?, connection)?;
                 }
-                () = until(held_until), if held_until.is_some() => self.hold = Hold::Off,
+                () = until(held_until), if held_until.is_some() => self.hold = Hold::Over,
                 () = frontend.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => connection.stopping = Some(Ending::Shutdown),
@@ -169,6 +167,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
         connection.work += count;
         connection.frontend.counters.bytes_written.add(count as u64);
         if connection.outbox.took(count) {
+            self.hold.after_write();
             self.timeout.renew();
             // At once, but for TLS that waits for its socket.
             self.unflushed = self.writer.flush().now_or_never().transpose()?.is_none();

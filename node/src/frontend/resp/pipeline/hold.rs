@@ -15,12 +15,21 @@ pub(in crate::frontend::resp) enum Hold {
     /// They may. The clock is read only if they do.
     Allowed,
     Until(Instant),
+    /// Those that have waited leave now.
+    Over,
 }
 
 impl Hold {
     /// The hold after a read. A client that sends while it still waits for replies may never pause, so it gets each when it is known.
     pub(in crate::frontend::resp) fn after_read(was_answered: bool) -> Self {
         if was_answered { Self::Allowed } else { Self::Off }
+    }
+
+    /// Lets the next replies wait in their turn. A pipeline of many round trips would otherwise cost a write for each.
+    pub(in crate::frontend::resp) fn after_write(&mut self) {
+        if *self == Self::Over {
+            *self = Self::Allowed;
+        }
     }
 
     /// Until when replies wait, if they do.
