@@ -74,10 +74,10 @@ impl RunningNode {
         self.core.live.clone()
     }
 
-    /// Tells it how much memory it takes, so that its clients get only what is left.
+    /// Tells it how much memory it takes beside its store, so that its clients get only what is left.
     #[doc(hidden)]
-    pub fn note_resident(&self, bytes: u64) {
-        self.core.coordinator.buffers.note_resident(bytes as usize);
+    pub fn note_beside_store(&self, bytes: u64) {
+        self.core.coordinator.buffers.note_beside_store(bytes as usize);
     }
 
     /// The credentials that clients are asked for, to be replaced when they change.

@@ -13,7 +13,7 @@ use tokio::{
 const MIB: u64 = 1 << 20;
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// A flood brings some tens of MiB in that time.
-const MEASURE_EVERY: Duration = Duration::from_millis(50);
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// So much excess is left alone, and one part in [`TOLERATED_PART`] of the limit.
 const TOLERATED_BYTES: u64 = 48 * MIB;
 const TOLERATED_PART: u64 = 8;
@@ -45,8 +45,8 @@ pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
 async fn measure(nodes: &[&RunningNode]) -> Infallible {
     loop {
         sleep(MEASURE_EVERY).await;
-        let resident = resident_bytes().unwrap_or(0);
-        nodes.iter().for_each(|node| node.note_resident(resident / nodes.len() as u64));
+        let excess = excess(nodes);
+        nodes.iter().for_each(|node| node.note_beside_store(excess / nodes.len() as u64));
     }
 }
 

@@ -15,6 +15,9 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
+/// So much of an overdraft is forgotten with each measurement.
+const FADING_BYTES: usize = 1024 * 1024;
+
 /// The counts of one node. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Buffers(Arc<Counts>);
@@ -59,12 +62,12 @@ impl Buffers {
         left_by(&self.0.others, self.client_memory())
     }
 
-    /// Notes how much memory the whole node takes.
-    pub(crate) fn note_resident(&self, bytes: usize) {
+    /// Notes how much memory the node takes beside its store. Clients that have got room may keep it, so an overdraft fades only slowly.
+    pub(crate) fn note_beside_store(&self, bytes: usize) {
         let Counts { live, resp, others, overdraft } = &*self.0;
-        let store = live.max_memory() as usize;
-        let granted = store + store / limits::BESIDE_STORE_PART + limits::PROGRAM_BYTES;
-        overdraft.store(bytes.saturating_sub(granted + resp.bytes() + others.bytes()), Relaxed);
+        let granted = live.max_memory() as usize / limits::BESIDE_STORE_PART + limits::PROGRAM_BYTES;
+        let faded = overdraft.load(Relaxed).min(live.client_memory()).saturating_sub(FADING_BYTES);
+        overdraft.store(bytes.saturating_sub(granted + resp.bytes() + others.bytes()).max(faded), Relaxed);
     }
 
     /// What the budget leaves of `client_memory`. The largest request and answer still fit.
@@ -172,10 +175,11 @@ mod tests {
         let buffers = Buffers::new(live().into());
         let (held, store) = (buffers.resp().room(10 << 20), buffers.0.live.max_memory() as usize);
         let limit_beside = |mib: usize| {
-            buffers.note_resident(store + store / 5 + limits::PROGRAM_BYTES + held.bytes() + (mib << 20));
+            buffers.note_beside_store(store / 5 + limits::PROGRAM_BYTES + held.bytes() + (mib << 20));
             buffers.resp_limit() >> 20
         };
-        assert_eq!([100, 1_000, 0].map(limit_beside), [156, 64, 256]);
+        assert_eq!([0, 100, 0, 1_000].map(limit_beside), [256, 156, 157, 64]);
+        assert_eq!([0; 256].map(limit_beside)[255], 256);
     }
 
     #[test]
