@@ -7,7 +7,7 @@ const SLICE: Duration = Duration::from_micros(200);
 /// For each part of a sole core that background work takes, it leaves so many to requests.
 const PARTS_OF_REQUESTS: u32 = 7;
 /// A slice is longer on a busy core, so that background work still gets its part. It stays below this.
-const LONGEST_SLICE: Duration = Duration::from_millis(1);
+const LONGEST_SLICE: Duration = Duration::from_millis(10);
 /// Each step counts as at least so long. In the simulation it takes no time at all.
 const SHORTEST_STEP: Duration = Duration::from_micros(5);
 /// Timers are no more exact than this.
