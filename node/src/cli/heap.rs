@@ -4,7 +4,11 @@
 //! of resident over counted bytes is watched. When it grows, free memory goes back to the system, and collections move together.
 
 use shoal_node::{RunningNode, metrics::resident_bytes};
-use std::{convert::Infallible, time::Duration};
+use std::{
+    convert::Infallible,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -13,7 +17,7 @@ use tokio::{
 const MIB: u64 = 1 << 20;
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// A flood brings some tens of MiB in that time.
-const MEASURE_EVERY: Duration = Duration::from_millis(100);
+const MEASURE_EVERY: Duration = Duration::from_millis(50);
 /// So much excess is left alone, and one part in [`TOLERATED_PART`] of the limit.
 const TOLERATED_BYTES: u64 = 48 * MIB;
 const TOLERATED_PART: u64 = 8;
@@ -34,23 +38,25 @@ pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
 }
 
 pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
+    // To count the stores takes the lock of every shard, so only the slower of the two does.
+    let stored = AtomicU64::new(counted(nodes));
     tokio::select! {
         biased;
-        never = measure(nodes) => never,
-        never = trim(nodes) => never,
+        never = measure(nodes, &stored) => never,
+        never = trim(nodes, &stored) => never,
     }
 }
 
 /// Tells the nodes their memory, also during a compaction.
-async fn measure(nodes: &[&RunningNode]) -> Infallible {
+async fn measure(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
     loop {
         sleep(MEASURE_EVERY).await;
-        let excess = excess(nodes);
+        let excess = excess(stored.load(Relaxed));
         nodes.iter().for_each(|node| node.note_beside_store(excess / nodes.len() as u64));
     }
 }
 
-async fn trim(nodes: &[&RunningNode]) -> Infallible {
+async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
     for node in nodes {
         node.on_each_core(shoal_heap::cache_blocks).await;
     }
@@ -60,7 +66,8 @@ async fn trim(nodes: &[&RunningNode]) -> Infallible {
     loop {
         sleep(CHECK_EVERY).await;
         let tolerated: u64 = nodes.iter().map(|node| tolerated(node.live().max_memory())).sum();
-        let (notable, found) = (tolerated / NOTABLE_PART, excess(nodes));
+        stored.store(counted(nodes), Relaxed);
+        let (notable, found) = (tolerated / NOTABLE_PART, excess(stored.load(Relaxed)));
         floor = found.min(floor);
         let bound = tolerated.max(floor + notable);
         if found <= tolerated || (found <= bound && Instant::now() < next_release) {
@@ -71,14 +78,14 @@ async fn trim(nodes: &[&RunningNode]) -> Infallible {
             use_small_pages();
         }
         release(nodes).await;
-        let (before, began) = (excess(nodes), Instant::now());
+        let (before, began) = (excess(counted(nodes)), Instant::now());
         next_release = began + RELEASE_AGAIN;
         if !has_trees {
             floor = before;
         } else if before > bound && began >= next_compaction {
             compact(nodes).await;
             release(nodes).await;
-            let after = excess(nodes);
+            let after = excess(counted(nodes));
             tracing::debug!(before, after, took = ?began.elapsed(), "collections compacted");
             // If the excess has grown meanwhile, the next compaction has new work.
             if after.abs_diff(before) < notable {
@@ -92,9 +99,12 @@ fn tolerated(max_memory: u64) -> u64 {
     TOLERATED_BYTES + max_memory / TOLERATED_PART
 }
 
+fn counted(nodes: &[&RunningNode]) -> u64 {
+    nodes.iter().map(|node| node.local().store.stats().charged_bytes()).sum()
+}
+
 /// Zero where the system does not tell.
-fn excess(nodes: &[&RunningNode]) -> u64 {
-    let counted = nodes.iter().map(|node| node.local().store.stats().charged_bytes()).sum();
+fn excess(counted: u64) -> u64 {
     resident_bytes().unwrap_or(0).saturating_sub(counted)
 }
 
