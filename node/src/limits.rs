@@ -212,7 +212,7 @@ pub const RESP_UNREAD_BYTES: usize = 128 * 1024 * 1024;
 pub const RESP_CLIENT_BYTES: usize = 256 * 1024 * 1024;
 /// Hints, links, transfers and old versions may take one part in so many of `max_memory` before clients get less.
 pub(crate) const BESIDE_STORE_PART: usize = 5;
-/// The same for the program itself. The manual's rule has another 96 MiB, for what arrives between two measurements.
+/// What the program itself may take. The manual's rule has another 96 MiB, for what arrives between two measurements.
 pub(crate) const PROGRAM_BYTES: usize = 32 * 1024 * 1024;
 /// A lower setting does not hold for the other protocols, so that their largest request and answer fit.
 pub(crate) const LEAST_BUFFER_BYTES: usize = 64 * 1024 * 1024;

@@ -140,7 +140,7 @@ pub struct Coordinator {
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need.
     budget: budget::SharedBudget,
-    /// The same for repeats of atomic operations, which must not leave reads without hedges.
+    /// A separate budget for repeats of atomic operations, which must not leave reads without hedges.
     repeats: budget::SharedBudget,
     operations: Operations,
 }

@@ -45,7 +45,7 @@ const CLUSTER: &[Command] = &[
         .flags(ANY_TIME),
     Command::node("CLUSTER|REPLICAS", 3, Handler::Cluster)
         .doc("node-id", "Lists nothing: every node is a primary")
-        .flags(ADMIN | STALE),
+        .flags(ADMIN | ANY_TIME),
     Command::node("CLUSTER|SHARDS", 2, Handler::Cluster)
         .doc("", "Lists the ranges of slots with their owners and their health")
         .flags(ANY_TIME),

@@ -61,7 +61,7 @@ impl EditsMut {
         self.push(PATCH, patch);
     }
 
-    /// The same in the compact form of rounds. The operation names the key `first`.
+    /// Adds a patch in the compact form of rounds. The operation names the key `first`.
     pub fn push_compact_patch(&mut self, first: &Key, patch: &Patch) {
         self.0.push(COMPACT_PATCH);
         let mut writer = Writer::new(&mut self.0);

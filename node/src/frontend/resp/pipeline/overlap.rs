@@ -68,7 +68,7 @@ impl Overlap {
         Write::of(plan).and_then(|next| self.continued_by(next)).is_some()
     }
 
-    /// The same after an `expire` has joined the `SET` before it, if it may.
+    /// What is under way once an `expire` has joined the `SET` before it, if it may.
     pub(super) fn with_expiry(self, expire: &Plan) -> Option<Self> {
         match self {
             _ if expire.terms.may_overtake && self.admits_overtaking() => Some(Self::AtOne),
