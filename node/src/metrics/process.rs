@@ -1,7 +1,10 @@
 //! The process, under the names that every exporter gives them. Linux tells of it in `/proc`; elsewhere there is nothing.
 
 use super::{Family, Value};
-use std::{fs, io};
+use std::{
+    env::consts::{ARCH, OS},
+    fs, io,
+};
 
 /// Linux counts processor time and starts in hundredths of a second, whatever its own tick.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -9,6 +12,11 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// What the operating system reports about this process.
 pub(super) fn families() -> Vec<Family> {
     read().unwrap_or_default()
+}
+
+/// The operating system and the processor, such as `Linux x86_64`.
+pub(crate) fn platform() -> String {
+    format!("{}{} {ARCH}", OS[..1].to_uppercase(), &OS[1..])
 }
 
 /// Resident memory of this process in bytes, where the operating system reports it.

@@ -231,7 +231,7 @@ const KEPT: &Edges = &[
             "shoal::cli",
             "shoal_benches",
             "shoal_membership::hooks::mutant",
-            "shoal_node::frontend::resp::command::server",
+            "shoal_node::metrics::process",
             "shoal_sim",
         ],
     ),

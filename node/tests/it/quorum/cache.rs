@@ -46,20 +46,23 @@ async fn a_lock_passes_to_the_next_client_when_its_guard_is_dropped() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_shares_no_load_from_before_a_deletion() -> Result<(), Error<io::Error>> {
     let cluster = TestCluster::start(1).await;
-    let (cache, has_begun) = (open(&cluster, 0).await, Notify::new());
+    let (cache, has_begun, may_end) = (open(&cluster, 0).await, Notify::new(), Notify::new());
     let outdated = cache.get_or_load("row", async || {
         has_begun.notify_one();
-        std::future::pending::<io::Result<&str>>().await
+        may_end.notified().await;
+        io::Result::Ok("old")
     });
     let later = async {
         has_begun.notified().await;
         cache.delete("row").await?;
-        cache.get_or_load("row", async || io::Result::Ok("new")).timeout(Duration::from_secs(30)).await
+        let release = async {
+            for _ in 0..3 {
+                cache.get("behind the miss of the other call").await.unwrap();
+            }
+            may_end.notify_one();
+        };
+        tokio::join!(cache.get_or_load("row", async || io::Result::Ok("new")), release).0
     };
-    tokio::select! {
-        biased;
-        result = async { outdated.await } => panic!("the first load has ended: {result:?}"),
-        row = later => assert_eq!(row?, "new"),
-    }
+    assert_eq!(tokio::try_join!(outdated, later)?.1, "new");
     Ok(())
 }

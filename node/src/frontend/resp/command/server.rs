@@ -12,11 +12,7 @@ use crate::{
 };
 use shoal_commands::REDIS_VERSION;
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
-use std::{
-    env::consts::{ARCH, OS},
-    fmt::Write as _,
-    time::Duration,
-};
+use std::{fmt::Write as _, time::Duration};
 
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
@@ -145,7 +141,7 @@ fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Line
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", mode.name().into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
-        ("os", format!("{}{} {ARCH}", OS[..1].to_uppercase(), &OS[1..])),
+        ("os", crate::metrics::platform()),
         ("arch_bits", usize::BITS.to_string()),
         ("io_uring", if frontend.has_io_uring { "yes" } else { "no" }.into()),
         ("node_id", status.me.to_string()),

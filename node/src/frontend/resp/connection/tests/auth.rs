@@ -74,7 +74,7 @@ async fn hello_takes_a_password_with_the_protocol_or_neither() {
     client.ask("HELLO 3 AUTH app wrong SETNAME me", WRONGPASS).await;
     client.ask("PING", NOAUTH).await;
     client.request("HELLO 3 AUTH app 'the secret of app' SETNAME me\r\nGET none\r\nCLIENT GETNAME").await;
-    client.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n").await;
+    client.expect("%8\r\n$6\r\nserver\r\n$5\r\nredis\r\n").await;
     client.request("QUIT").await;
     assert!(client.rest().await.0.ends_with("_\r\n$2\r\nme\r\n+OK\r\n"));
 }
