@@ -52,6 +52,13 @@ fn large_writes_travel_once_and_so_does_a_refill() {
             all_hold_them().await;
         })
         .await;
+        // A refill begins with the keys that are read.
+        for key in (0..KEYS).cycle().take(2 * KEYS) {
+            client
+                .with_consistency(Consistency::All)
+                .get(Key::new(key.to_string())?, &CallOptions::default())
+                .await?;
+        }
         cluster.kill(2).await;
         judge(&cluster, 0, KEYS * value.size(), async {
             cluster.recover().await;

@@ -5,7 +5,7 @@ use crate::{limits, store::Held};
 use shoal_proto::types::{Key, UnixMillis, Vnode};
 use std::cmp::Reverse;
 
-/// A warm-up takes one entry in so many.
+/// A warm-up takes at most one entry in so many, and no large value, because the full copy sends them again.
 const SHARE: usize = 10;
 /// The first use of a key is its write.
 pub(super) const LEAST_USES: u8 = 2;
@@ -21,7 +21,8 @@ impl RepairSource<'_> {
     ) -> (Vec<(Key, Held)>, Option<u64>, usize) {
         let hashes = self.store.hashes(vnode, after, limits::WARM_UP_SAMPLE);
         let popular = most_used(&hashes, &self.store.uses_of(hashes.iter().copied()));
-        let (entries, fetched) = self.store.fetch_held(vnode, &popular, max_bytes, now);
+        let (mut entries, fetched) = self.store.fetch_held(vnode, &popular, max_bytes, now);
+        entries.retain(|(_, held)| held.value_size() <= limits::BULK_BYTES);
         let next = if fetched < popular.len() {
             popular[..fetched].last()
         } else {
@@ -35,7 +36,7 @@ impl RepairSource<'_> {
 fn most_used(hashes: &[u64], uses: &[u8]) -> Vec<u64> {
     let mut counted: Vec<_> = hashes.iter().zip(uses).filter(|(_, uses)| **uses >= LEAST_USES).collect();
     counted.sort_by_key(|(_, uses)| Reverse(**uses));
-    counted.truncate(hashes.len().div_ceil(SHARE));
+    counted.truncate(hashes.len() / SHARE);
     counted.sort_unstable();
     counted.into_iter().map(|(hash, _)| *hash).collect()
 }
