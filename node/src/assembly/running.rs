@@ -74,10 +74,13 @@ impl RunningNode {
         self.core.live.clone()
     }
 
-    /// Tells it how much memory it takes beside its store, so that its clients get only what is left.
+    /// Tells it how much memory it takes beside its store, so that old versions and clients get only what is left.
     #[doc(hidden)]
     pub fn note_beside_store(&self, bytes: u64) {
-        self.core.coordinator.buffers.note_beside_store(bytes as usize);
+        if self.core.coordinator.buffers.note_beside_store(bytes as usize) {
+            let local = self.local();
+            local.store.drop_idle_pins(local.now());
+        }
     }
 
     /// The credentials that clients are asked for, to be replaced when they change.

@@ -63,11 +63,14 @@ impl Buffers {
     }
 
     /// Notes how much memory the node takes beside its store. Clients that have got room may keep it, so an overdraft fades only slowly.
-    pub(crate) fn note_beside_store(&self, bytes: usize) {
+    /// Returns whether there is one now.
+    pub(crate) fn note_beside_store(&self, bytes: usize) -> bool {
         let Counts { live, resp, others, overdraft } = &*self.0;
         let granted = live.max_memory() as usize / limits::BESIDE_STORE_PART + limits::PROGRAM_BYTES;
         let faded = overdraft.load(Relaxed).min(live.client_memory()).saturating_sub(FADING_BYTES);
-        overdraft.store(bytes.saturating_sub(granted + resp.bytes() + others.bytes()).max(faded), Relaxed);
+        let present = bytes.saturating_sub(granted + resp.bytes() + others.bytes());
+        overdraft.store(present.max(faded), Relaxed);
+        present > 0
     }
 
     /// What the budget leaves of `client_memory`. The largest request and answer still fit.

@@ -38,6 +38,11 @@ impl Store {
         self.change_versions(vnode, key, |versions| versions.pin(ballot, long, Reason::Transferred, now));
     }
 
+    /// Drops the pinned versions that no transfer needs now. Under scattered edits, each soon shares nothing with the others.
+    pub fn drop_idle_pins(&self, now: UnixMillis) {
+        self.kept.0.lock().0.values_mut().for_each(|versions| versions.drop_idle_pins(now));
+    }
+
     /// The collection that the round of `ballot` has made of `key`, if it is held or kept.
     #[must_use]
     pub fn version_of(&self, vnode: Vnode, key: &Key, ballot: Tag, now: UnixMillis) -> Option<Collection> {

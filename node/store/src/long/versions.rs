@@ -116,6 +116,12 @@ impl Versions {
         is_idle
     }
 
+    /// Keeps only the pins that are in use, and the last transferred one, from which this owner may be catching up.
+    pub(super) fn drop_idle_pins(&mut self, now: UnixMillis) {
+        let base = self.pins.iter().rfind(|it| it.1 == Reason::Transferred).map(|it| it.0.ballot);
+        self.pins.retain(|(kept, _)| Some(kept.ballot) == base || now.saturating_since(kept.used) < IN_USE);
+    }
+
     pub(super) fn forget_past(&mut self) {
         (self.past, self.past_bytes) = Default::default();
     }

@@ -113,3 +113,17 @@ fn a_compaction_moves_every_element_and_changes_nothing_else() {
         );
     }
 }
+
+#[test]
+fn a_shortage_of_memory_leaves_the_pins_in_use_and_the_last_transferred() {
+    let (store, name, later) = (store(1024 * 1024, 0.1), key("list"), UnixMillis(NOW.0 + 5_000));
+    let list = Collection::of(ValueType::List, vec![Element::named(b"item")]);
+    (1..=2).for_each(|step| store.pin_transferred(HERE, &name, (tag(step), &list), NOW));
+    store.pin(HERE, &name, (tag(3), &list), NOW);
+    store.pin(HERE, &name, (tag(4), &list), later);
+    store.drop_idle_pins(later);
+    assert_eq!(
+        [1, 2, 3, 4].map(|step| store.version_of(HERE, &name, tag(step), later).is_some()),
+        [false, true, false, true]
+    );
+}
