@@ -26,6 +26,18 @@ use std::{ops::RangeInclusive, sync::Arc};
 const SCRIPT_COMMANDS: [&[u8]; 4] = [b"EVAL", b"EVAL_RO", b"FCALL", b"FCALL_RO"];
 /// The sizes of the scripts that are kept.
 const KEPT_BYTES: RangeInclusive<usize> = 32..=limits::BULK_BYTES;
+/// A shorter script costs less than the number, the fence and the receipt of this form.
+const LONG_BYTES: usize = 256;
+
+/// Whether `program` travels in fewer bytes in this form than whole in a batch.
+#[inline]
+pub fn has_long_script(program: &Program) -> bool {
+    program.arguments.windows(2).any(|it| it[1].len() >= LONG_BYTES && is_kept(&it[0], &it[1]))
+}
+
+fn is_kept(command: &[u8], script: &[u8]) -> bool {
+    KEPT_BYTES.contains(&script.len()) && SCRIPT_COMMANDS.iter().any(|it| it.eq_ignore_ascii_case(command))
+}
 
 /// The scripts that one end of a stream remembers.
 pub(crate) struct Scripts {
@@ -49,9 +61,7 @@ impl Scripts {
         let mut listed = Vec::new();
         for place in 1..program.arguments.len() {
             let (command, script) = (&program.arguments[place - 1], &program.arguments[place]);
-            if KEPT_BYTES.contains(&script.len())
-                && SCRIPT_COMMANDS.iter().any(|it| it.eq_ignore_ascii_case(command))
-            {
+            if is_kept(command, script) {
                 let known = self.slots.iter().position(|it| it == script);
                 listed.push((place as u32, known.unwrap_or_else(|| self.keep(script)) as u8));
                 if known.is_some() {

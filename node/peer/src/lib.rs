@@ -36,6 +36,7 @@ pub mod transfer;
 
 pub use compat::long_keys;
 pub use counters::{LinkCounters, LinkCounts};
+pub use forwarded::has_long_script;
 pub use handover::in_batches;
 pub use inbound::InboundLinks;
 pub use link::{
