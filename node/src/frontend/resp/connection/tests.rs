@@ -67,7 +67,7 @@ async fn hello_chooses_the_protocol_and_a_password_that_nobody_asks_for_is_taken
     let hello = |kind: &str, fields: u8, proto: u8| {
         format!(
             "{kind}{fields}\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:{proto}\r\n\
-             $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$17\r\navailability_zone\r\n$1\r\nz\r\n$7\r\nmodules\r\n*0\r\n"
+             $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$17\r\navailability_zone\r\n$1\r\na\r\n$7\r\nmodules\r\n*0\r\n"
         )
     };
     client.ask("HELLO", &hello("*", 16, 2)).await;
