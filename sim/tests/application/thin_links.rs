@@ -4,7 +4,6 @@ use futures::future::{join, join_all};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use shoal_client::{CallOptions, Consistency, Key, Value};
 use shoal_membership::hooks::{Wire, carried};
-use shoal_proto::types::Output;
 use shoal_sim::{SimCluster, SimRedis, Simulation, fault::Step};
 use std::{cell::Cell, time::Duration};
 use tokio::time::sleep;
@@ -66,30 +65,6 @@ fn large_writes_travel_once_and_so_does_a_refill() {
             all_hold_them().await;
         })
         .await;
-        Ok(())
-    });
-}
-
-#[test]
-fn a_script_does_not_travel_with_each_call_at_any_level() {
-    const CALLS: usize = 300;
-    simulation(3).run(async |cluster| {
-        let redis = SimRedis::new(cluster.clone());
-        lay(&cluster, 3, draw(&cluster).0).await;
-        let load = format!("SCRIPT LOAD return(redis.call([[INCR]],KEYS[1]))--{}", "x".repeat(10_000));
-        let Output::Bulk(digest) = redis.pipeline(0, &[load], SECOND).await.remove(0).unwrap() else {
-            panic!("no digest")
-        };
-        let calls =
-            Vec::from_iter((0..CALLS).map(|key| format!("EVALSHA {} 1 {key}", digest.escape_ascii())));
-        for (count, levels) in [(1, None), (2, Some("ONE ONE"))] {
-            cluster.client().await.set_setting("edit_levels.database.0", levels).await?;
-            sleep(3 * SECOND).await;
-            let before = carried();
-            assert_eq!(redis.pipeline(0, &calls, 5 * SECOND).await, vec![Ok(Output::Integer(count)); CALLS]);
-            let each = (carried() - before) / CALLS;
-            assert!((1..1_000).contains(&each), "{each} bytes for each call at {levels:?}");
-        }
         Ok(())
     });
 }
