@@ -5,10 +5,11 @@
 use crate::{
     protocols::databases::ask,
     support::{
-        cluster::{TestCluster, eventually, for_edits},
+        cluster::{TestCluster, eventually, for_edits, patient},
         relay::{self, Fate},
     },
 };
+use shoal_client::Client;
 use shoal_node::config::NodeConfig;
 use std::{
     sync::{
@@ -77,4 +78,27 @@ async fn one_owner_sends_a_large_value() {
         0,
         "only the budget has stopped the hedges"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_does_not_travel_with_each_edit_at_one() {
+    const CALLS: usize = 60;
+    let (cluster, carried) = start(3, |_| ()).await;
+    let admin = Client::connect(&[cluster.nodes[0].config.listen.grpc.to_string()], patient()).await.unwrap();
+    eventually("edits are at ONE", async || {
+        admin.set_setting("edit_levels.database.0", Some("ONE ONE")).await.is_ok()
+    })
+    .await;
+    let (client, comment) = (&mut cluster.connect(0).await, "x".repeat(10_000));
+    let digest = ask(client, &format!("SCRIPT LOAD return(redis.call('SET',KEYS[1],1))--{comment}")).await;
+    let calls = Vec::from_iter((0..CALLS).map(|key| format!("EVALSHA {digest} 1 {key}"))).join("; ");
+    let led_by_peer = || cluster.metric(1, "shoal_atomic_in_place_total");
+    eventually("the calls travel without it", async || {
+        let before = led_by_peer();
+        carried.store(0, Relaxed);
+        ask(client, &calls).await == ["OK"; CALLS].join("; ")
+            && led_by_peer() > before
+            && carried.load(Relaxed) < CALLS * 1_500
+    })
+    .await;
 }
