@@ -37,7 +37,7 @@ language() {
 # One folder at a time, because several folders have modules of the same name. Starting mypy takes longer than checking a file.
 lint_python() {
     "$OUT/bin/ruff" check --quiet --no-cache "$@" &&
-        "$OUT/bin/mypy" --cache-dir "$OUT/cache" --no-error-summary --ignore-missing-imports --follow-imports silent \
+        MYPYPATH=benches "$OUT/bin/mypy" --cache-dir "$OUT/cache" --no-error-summary --ignore-missing-imports --follow-imports silent \
             --scripts-are-modules "$@"
 }
 

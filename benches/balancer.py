@@ -14,18 +14,10 @@ import sys
 from contextlib import ExitStack
 from statistics import median
 
-from harness import (
-    TURNS,
-    Connection,
-    Machine,
-    Reply,
-    Server,
-    Word,
-    connected,
-    free_port,
-    seeds,
-    wait_for,
-)
+from lib.harness.nodes import Machine, Server
+from lib.harness.resp import Reply, Word
+from lib.harness.turns import TURNS
+from lib.harness.wait import wait_for
 
 PEER = os.environ.get("PEER", "valkey-server")
 READS, POOL = 500, 12
@@ -40,14 +32,9 @@ CASES: dict[str, tuple[bool, list[Word], str, Reply]] = {
 
 
 def primary_and_replicas(machine: Machine, size: int) -> list[Server]:
-    def serve(*flags: str) -> Server:
-        port = free_port()
-        files = f"--dir {machine.directory} --logfile {port}.log --dbfilename {port}.rdb"
-        return Server(machine.stack, port, [PEER, "--port", str(port), "--bind", "127.0.0.1", *files.split(), *flags], None)
-
-    primary = serve("--repl-diskless-sync-delay", "0")
-    connection = connected(primary.process, primary.port)
-    replicas = [serve("--replicaof", "127.0.0.1", str(primary.port)) for _ in range(size - 1)]
+    primary = machine.redis(PEER, "--repl-diskless-sync-delay", "0")
+    connection = primary.connect()
+    replicas = [machine.redis(PEER, "--replicaof", "127.0.0.1", str(primary.port)) for _ in range(size - 1)]
     wait_for("the replicas follow", lambda: connection.ask("INCR", "probe") and connection.ask("WAIT", size - 1, 100) == size - 1)
     return [primary, *replicas]
 
@@ -55,7 +42,8 @@ def primary_and_replicas(machine: Machine, size: int) -> list[Server]:
 def percent_old(nodes: list[Server], level: str | None, case: str) -> float:
     """Without a level, the first node is a primary, which takes all writes."""
     exists, (change, *arguments), read, old = CASES[case]
-    pool = [Connection(node.process, node.port) for node in (nodes * POOL)[:POOL]]
+    # With a timeout, Python polls before each send, which would give the replicas time.
+    pool = [node.connect(timeout=None) for node in (nodes * POOL)[:POOL]]
     keys = [f"key:{random.getrandbits(64)}" for _ in range(READS)]
     writers = pool if level else pool[:: len(nodes)]
     for connection in pool if level == "QUORUM" else []:
@@ -79,7 +67,7 @@ def main() -> None:
     for size in map(int, sys.argv[1:] or ["3", "6"]):
         with ExitStack() as stack:
             machine = Machine(stack)
-            started = [machine.node(number, 0, seeds(range(size))) for number in range(size)]
+            started = [machine.node(number, 0, machine.seeds(range(size))) for number in range(size)]
             nodes = [node.ready() for node in started]
             print(f"\n| {size} nodes | One node, `ONE` | Balancer, `ONE` | Balancer, `QUORUM` | Valkey with replicas |\n|---|---|---|---|---|")
             routes = (nodes[:1], "ONE"), (nodes, "ONE"), (nodes, "QUORUM"), (primary_and_replicas(machine, size), None)

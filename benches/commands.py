@@ -20,7 +20,8 @@ from contextlib import ExitStack
 from statistics import median
 from typing import Any, NamedTuple
 
-from harness import Connection, Machine, Refusal, Reply, Word, encode
+from lib.harness.nodes import Machine, Server
+from lib.harness.resp import Connection, Refusal, Reply, Word, encode
 
 PIPELINE, FILL_PIPELINE, CONNECTIONS = 16, 256, 32
 # A command is listed if it costs more than so many times its class.
@@ -182,11 +183,11 @@ def first_item(reply: Reply) -> bytes | int | None:
 
 
 class Walk:
-    def __init__(self, nodes: Sequence[Connection], port: int, keys: int) -> None:
+    def __init__(self, nodes: Sequence[Server], keys: int) -> None:
         self.nodes, self.keys = nodes, keys
-        self.clients = [Connection(nodes[0].process, port) for _ in range(CONNECTIONS)]
+        self.clients = [nodes[0].connect() for _ in range(CONNECTIONS)]
         # At ALL, so that the node which is asked has every fixture.
-        self.filler = Connection(nodes[0].process, port)
+        self.filler = nodes[0].connect()
         self.filler.ask("CL", "ALL")
         for script in READ_SCRIPT, EDIT_SCRIPT:
             self.filler.ask("SCRIPT", "LOAD", script)
@@ -235,8 +236,7 @@ def exchange(clients: Sequence[Connection], sent: Sequence[bytes], length: int) 
     for start in range(0, len(sent), len(clients)):
         busy = list(zip(clients, sent[start:]))
         for client, pipeline in busy:
-            client.stream.write(pipeline)
-            client.stream.flush()
+            client.socket.sendall(pipeline)
         replies += [client.reply() for client, _ in busy for _ in range(length)]
     return replies
 
@@ -261,12 +261,11 @@ def main() -> None:
     keys, turns = SIZES[arguments.nodes]
     with ExitStack() as stack:
         machine = Machine(stack)
-        started = [machine.alone(0, 0)] if arguments.nodes == 1 else machine.three(0)
-        nodes = [Connection(node.process, node.port) for node in started]
-        samples = samples_of(set(commands_on_keys(nodes[0].ask("COMMAND"))))
+        nodes = [machine.alone(0, 0)] if arguments.nodes == 1 else machine.three(0)
+        samples = samples_of(set(commands_on_keys(nodes[0].connect().ask("COMMAND"))))
         if unknown := set(arguments.commands) - samples.keys():
             sys.exit("; ".join(f"{name} has no sample: {LEFT_OUT.get(name, 'it is no command on keys')}" for name in sorted(unknown)))
-        walk = Walk(nodes, started[0].port, keys)
+        walk = Walk(nodes, keys)
         bases = {kind: next(it for it in samples.values() if it.kind == kind) for kind in SAMPLES}
         base_turns = {kind: walk.fill(base, kind) for kind, base in bases.items()}
         print(f"{'command':24}{'class':8}{'µs':>8}{'class µs':>10}{'ratio':>8}")

@@ -15,7 +15,8 @@ import os
 import subprocess
 from contextlib import ExitStack
 
-from harness import TURNS, Machine, Server, spread, thread_times
+from lib.harness.nodes import Machine, Server
+from lib.harness.turns import TURNS, spread
 
 THREADS = int(os.environ.get("THREADS", "8"))
 KEYS, REQUESTS, CONNECTIONS = 100_000, 100_000, 32
@@ -32,13 +33,13 @@ LOADS = {
 
 def turn(nodes: list[Server], words: list[str]) -> list[list[int]]:
     """What each thread of each node takes for the load."""
-    before = [thread_times(node.process.pid) for node in nodes]
+    before = [node.thread_times() for node in nodes]
     options = f"-q -P 16 -c {CONNECTIONS} -n {REQUESTS} -r {KEYS}".split()
     commands = (["redis-benchmark", "-p", str(node.port), *options, *words] for node in nodes)
     for generator in [subprocess.Popen(command, stdout=subprocess.DEVNULL) for command in commands]:
         if generator.wait():
             raise SystemExit(f"{words[0]} has failed")
-    after = [thread_times(node.process.pid) for node in nodes]
+    after = [node.thread_times() for node in nodes]
     return [[spent - old.get(thread, 0) for thread, spent in new.items()] for new, old in zip(after, before, strict=True)]
 
 

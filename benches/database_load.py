@@ -20,7 +20,9 @@ from pathlib import Path
 from statistics import mean
 from typing import Any
 
-from harness import Connection, Machine, Reply, Server, Word, encode, seeds, wait_for
+from lib.harness.nodes import Machine, Server
+from lib.harness.resp import Reply, Word
+from lib.harness.wait import wait_for
 
 PEER = os.environ.get("PEER", "valkey-server")
 SERVERS, MEMORY_MIB, SLOTS = 6, 16, 16384
@@ -34,7 +36,7 @@ END = UPGRADE + SERVERS * BETWEEN + RECOVERY
 
 
 def ask(server: Server, *words: Word) -> Any:
-    return Connection(server.process, server.port).ask(*words)
+    return server.connect().ask(*words)
 
 
 class Cluster(ABC):
@@ -62,7 +64,7 @@ class Cluster(ABC):
 
 class Shoal(Cluster):
     def __init__(self, machine: Machine) -> None:
-        nodes = [machine.node(n, 0, seeds(range(SERVERS)), f"--zone={n % 3}", memory_mib=MEMORY_MIB) for n in range(SERVERS)]
+        nodes = [machine.node(n, 0, machine.seeds(range(SERVERS)), f"--zone={n % 3}", memory_mib=MEMORY_MIB) for n in range(SERVERS)]
         self.servers = [node.ready() for node in nodes]
 
     def after_death(self, server: Server) -> None:
@@ -78,15 +80,11 @@ class Shoal(Cluster):
 
 class Valkey(Cluster):
     def __init__(self, machine: Machine, copies: int) -> None:
-        self.has_replicas, self.servers = copies > 1, []
-        for port in range(17379, 17379 + SERVERS):
-            settings = (
-                f"--port {port} --bind 127.0.0.1 --dir {machine.directory} --logfile {port}.log --cluster-config-file {port}.conf "
-                f"--cluster-enabled yes --cluster-node-timeout 2000 --maxmemory {MEMORY_MIB}mb --maxmemory-policy allkeys-lfu "
-                "--repl-backlog-size 64kb --repl-diskless-sync-delay 0 --repl-diskless-load swapdb"
-            )
-            self.servers.append(Server(machine.stack, port, [PEER, "--save", "", *settings.split()], None))
-        wait_for("Valkey answers", lambda: all(ask(it, "PING") for it in self.servers))
+        settings = (
+            f"--cluster-enabled yes --cluster-node-timeout 2000 --maxmemory {MEMORY_MIB}mb --maxmemory-policy allkeys-lfu "
+            "--repl-backlog-size 64kb --repl-diskless-sync-delay 0 --repl-diskless-load swapdb"
+        )
+        self.has_replicas, self.servers = copies > 1, [machine.redis(PEER, *settings.split()) for _ in range(SERVERS)]
         primaries = self.servers[: SERVERS // copies]
         for n, server in enumerate(primaries):
             ask(server, "CLUSTER", "ADDSLOTSRANGE", SLOTS * n // len(primaries), SLOTS * (n + 1) // len(primaries) - 1)
@@ -122,15 +120,13 @@ class Application:
 
     def connect(self) -> bool:
         self.routes = self.cluster.routes()
-        self.connections = {it.port: Connection(it.process, it.port) for it in self.cluster.living()}
+        self.connections = {it.port: it.connect() for it in self.cluster.living()}
         return bool(self.routes)
 
     def send(self, command: str, keys: Sequence[bytes], *rest: Word) -> list[Reply]:
         asked = [self.connections[self.routes[crc_hqx(key, 0) % SLOTS]] for key in keys]
-        for connection, key in zip(asked, keys, strict=True):
-            connection.stream.write(encode([command, key, *rest]))
         for connection in self.connections.values():
-            connection.stream.flush()
+            connection.send(*([command, key, *rest] for it, key in zip(asked, keys, strict=True) if it is connection))
         return [connection.reply() for connection in asked]
 
     def pipeline(self) -> int:

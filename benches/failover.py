@@ -18,7 +18,8 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import Connection, Machine, Server, addresses, wait_for
+from lib.harness.nodes import Machine, Server, addresses
+from lib.harness.wait import wait_for
 
 ROOT = Path(__file__).resolve().parent.parent
 PEER, TIMEOUTS = os.environ.get("PEER", "redis-server"), os.environ.get("TIMEOUTS", "15000 1000").split()
@@ -28,15 +29,12 @@ DEATH, AFTER = 5, int(os.environ.get("AFTER", "35"))
 
 
 def peers(machine: Machine, timeout: str) -> list[Server]:
-    flags = ["--bind", "127.0.0.1", "--save", "", "--dir", str(machine.directory), "--logfile", "log", "--cluster-enabled", "yes"]
-    flags += ["--cluster-node-timeout", timeout, "--repl-diskless-sync-delay", "0"]
-    own = {port: f"--port {port} --cluster-config-file {port}.conf --dbfilename {port}.rdb".split() for port in range(17001, 17007)}
-    servers = [Server(machine.stack, port, [PEER, *flags, *more], None) for port, more in own.items()]
+    flags = ["--cluster-enabled", "yes", "--cluster-node-timeout", timeout, "--repl-diskless-sync-delay", "0"]
+    servers = [machine.redis(PEER, *flags) for _ in range(6)]
 
     def tell(*command: str) -> list[str]:
-        return [str(Connection(server.process, server.port).ask(*command)) for server in servers]
+        return [str(server.connect().ask(*command)) for server in servers]
 
-    wait_for("the servers listen", lambda: tell("PING"))
     create = ["redis-cli", "--cluster", "create", *addresses(servers, "resp").split(","), "--cluster-replicas", "1", "--cluster-yes"]
     subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
     wait_for("they form a cluster", lambda: all("cluster_state:ok" in it for it in tell("CLUSTER", "INFO")))

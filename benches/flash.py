@@ -20,6 +20,7 @@ The files take 12 GB below TMPDIR. It needs Linux, and exits with 1 at the first
 import array
 import gzip
 import json
+import math
 import os
 import random
 import socket
@@ -33,7 +34,9 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from harness import MEMORY_MIB, SHOAL, TURNS, Machine, Server, spread, wait_for
+from lib.harness.nodes import MEMORY_MIB, SHOAL, Machine, Server, free_port
+from lib.harness.resp import Connection
+from lib.harness.turns import TURNS, spread
 
 TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
 MEMCACHED = os.environ.get("MEMCACHED", "memcached")
@@ -43,38 +46,20 @@ FILL_RATE = int(os.environ.get("FILL_RATE", "15000"))
 # Values that fill the memory once, and so few that they stay there.
 FULL, HOT = MEMORY_MIB * MIB // VALUE_BYTES, 5_000
 
-Command = Sequence[bytes]
 
-
-class Client:
-    """Pipelines of RESP commands whose replies are strings."""
-
-    def __init__(self, port: int, level: bytes = b"ONE") -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.replies = self.socket.makefile("rb", buffering=MIB)
-        self.send([(b"CL", level)])
-
-    def send(self, commands: Sequence[Command]) -> list[bytes | None]:
-        encoded = (b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words) for words in commands)
-        self.socket.sendall(b"".join(encoded))
-        return [self.reply() for _ in commands]
-
-    def reply(self) -> bytes | None:
-        line = self.replies.readline()
-        if line[:1] == b"$":
-            return None if line[1:2] == b"-" else self.replies.read(int(line[1:]) + 2)[:-2]
-        if line[:1] != b"+":
-            sys.exit(f"the node said {line!r}")
-        return line[1:-2]
+def connect(node: Server, level: str = "ONE") -> Connection:
+    client = node.connect()
+    client.ask("CL", level)
+    return client
 
 
 def memcached(machine: Machine, flash_mib: int) -> Server:
-    log = machine.directory / "extstore"
+    port, log = free_port(), machine.directory / "extstore"
     options = f"ext_path={log}:{flash_mib}m,ext_threads=4,ext_max_sleep=5000,slab_automove_freeratio=0.1"
-    command = [MEMCACHED, "-l", "127.0.0.1", "-p", "17479", "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
-    server = Server(machine.stack, 17479, command + (["-u", "root"] if os.getuid() == 0 else []), log)
-    wait_for("memcached listens", lambda: socket.create_connection(("127.0.0.1", server.port)))
-    return server
+    command = [MEMCACHED, "-l", "127.0.0.1", "-p", str(port), "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
+    server = Server(machine.stack, port, command + (["-u", "root"] if os.getuid() == 0 else []))
+    server.flash = log
+    return server.wait_for_start(server.connect)
 
 
 def traffic(server: Server, keys: int, *options: object) -> list[str]:
@@ -90,22 +75,22 @@ def turn(server: Server, keys: int, *options: object) -> list[float]:
 
 def fill(server: Server, keys: int, *options: object, rate: int = FILL_RATE) -> None:
     turn(server, keys, "--fill", f"--rate={rate}", "--connections=1", "--pipeline=16", *options)
-    if server.log and server.command[0] == SHOAL and (refused := server.metric("flash_refused_total")):
+    if server.flash and server.command[0] == SHOAL and (refused := server.metric("flash_refused_total")):
         sys.exit(f"the disk fell behind the fill, and {refused:.0f} values were evicted: lower FILL_RATE")
 
 
 def forget_pages(server: Server) -> None:
     """Drops the log from the page cache, so that reads reach the device."""
-    if server.log:
-        with server.log.open("rb") as file:
+    if server.flash:
+        with server.flash.open("rb") as file:
             os.fsync(file)
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def remember_pages(server: Server) -> None:
     """Reads the log into the page cache, which a host may have trimmed."""
-    if server.log:
-        with server.log.open("rb", buffering=0) as file:
+    if server.flash:
+        with server.flash.open("rb", buffering=0) as file:
             block = bytearray(MIB)
             while file.readinto(block):
                 pass
@@ -124,9 +109,9 @@ def pipelines(numbers: Sequence[int], length: int = 32) -> Iterator[Sequence[int
     return (numbers[start : start + length] for start in range(0, len(numbers), length))
 
 
-def check(client: Client, numbers: Sequence[int]) -> None:
+def check(client: Connection, numbers: Sequence[int]) -> None:
     for some in pipelines(numbers):
-        for number, found in zip(some, client.send([(b"GET", key(n)) for n in some]), strict=True):
+        for number, found in zip(some, client.pipeline(*[(b"GET", key(n)) for n in some]), strict=True):
             if found != value(number):
                 sys.exit(f"key {number} is {'missing' if found is None else 'wrong'}")
 
@@ -154,7 +139,7 @@ def capacity(machine: Machine) -> None:
     plain, node = machine.alone(0, 0), machine.alone(1, 24 * MEMORY_MIB)
     fill(plain, 2 * FULL)
     fill(node, 20 * FULL)
-    check(Client(node.port), range(20 * FULL))
+    check(connect(node), range(20 * FULL))
     print(f"20 times the memory is readable. Peak resident: {node.resident_mib()} MiB, without flash {plain.resident_mib()}")
 
 
@@ -212,14 +197,14 @@ def compression(machine: Machine) -> None:
     held = {}
     for number, codec in enumerate(["off", "lz4", "zstd"]):
         node = machine.alone(number, 0, f"--compression={codec}", "--eviction-policy=lru")
-        client, count = Client(node.port), (7 * FULL if number else 2 * FULL)
+        client, count = connect(node), (7 * FULL if number else 2 * FULL)
         for some in pipelines(range(count)):
-            client.send([(b"SET", key(n), records[n % len(records)]) for n in some])
+            client.pipeline(*[(b"SET", key(n), records[n % len(records)]) for n in some])
         held[codec] = int(node.metric("store_entries"))
         before, newest = node.metric("process_cpu_seconds_total"), list(range(count - held[codec] * 9 // 10, count))
         random.shuffle(newest)
         for some in pipelines(newest):
-            if client.send([(b"GET", key(n)) for n in some]) != [records[n % len(records)] for n in some]:
+            if client.pipeline(*[(b"GET", key(n)) for n in some]) != [records[n % len(records)] for n in some]:
                 sys.exit(f"a value differs with {codec}")
         cost = (node.metric("process_cpu_seconds_total") - before) / len(newest) * 1e6
         print(f"{codec}: {held[codec]} values, {held[codec] / held['off']:.2f} times; {cost:.1f} us a hit; {node.resident_mib()} MiB resident")
@@ -228,10 +213,10 @@ def compression(machine: Machine) -> None:
 def trace(machine: Machine) -> None:
     requests = array.array("I", gzip.decompress(Path(os.environ["TRACE"]).read_bytes()))
     for number, flash_mib in enumerate([0, 320]):
-        client, found = Client(machine.alone(number, flash_mib, "--flash-write-rate=1GiB", memory_mib=32).port), 0
+        client, found = connect(machine.alone(number, flash_mib, "--flash-write-rate=1GiB", memory_mib=32)), 0
         for some in pipelines(requests):
-            missed = [n for n, it in zip(some, client.send([(b"GET", key(n)) for n in some]), strict=True) if it is None]
-            client.send([(b"SET", key(n), value(n)) for n in missed])
+            missed = [n for n, it in zip(some, client.pipeline(*[(b"GET", key(n)) for n in some]), strict=True) if it is None]
+            client.pipeline(*[(b"SET", key(n), value(n)) for n in missed])
             found += len(some) - len(missed)
         print(f"{flash_mib} MiB of flash: {100 * found / len(requests):.1f} % of {len(requests)} requests hit")
 
@@ -242,11 +227,11 @@ def under_load(node: Server, keys: int) -> Iterator[None]:
     is_over, counts = threading.Event(), []
 
     def work() -> None:
-        client, count = Client(node.port, b"QUORUM"), 0
+        client, count = connect(node, "QUORUM"), 0
         while not is_over.wait(0.01):
             some = random.sample(range(keys), 20)
             check(client, some)
-            client.send([(b"SET", key(some[0]), value(some[0]))])
+            client.ask("SET", key(some[0]), value(some[0]))
             count += len(some) + 1
         counts.append(count)
 
@@ -270,7 +255,7 @@ def refill(machine: Machine) -> None:
             prepare(source)
         began = time.monotonic()
         nodes[2].start()
-        if nodes[2].ready().metric("store_entries") != keys:
+        if nodes[2].ready(math.inf).metric("store_entries") != keys:
             sys.exit("the refill has lost values")
         return (time.monotonic() - began) / keys * 1e6
 
@@ -281,7 +266,7 @@ def cluster(machine: Machine) -> None:
     keys, nodes = 10 * FULL, machine.three(3_600)
 
     def report(what: str, began: float) -> None:
-        held = [f"{node.ready().metric('store_entries'):.0f}" for node in nodes]
+        held = [f"{node.ready(math.inf).metric('store_entries'):.0f}" for node in nodes]
         print(f"{what} after {time.monotonic() - began:.0f} s: {', '.join(held)} of {keys} values", flush=True)
 
     began = time.monotonic()
@@ -298,7 +283,7 @@ def cluster(machine: Machine) -> None:
         for node in nodes:
             act(node)
     report("restarted", began)
-    check(Client(nodes[2].port, b"QUORUM"), range(keys))
+    check(connect(nodes[2], "QUORUM"), range(keys))
     report("read every value", began)
 
 

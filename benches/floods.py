@@ -17,7 +17,9 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
-from harness import Connection, Machine, Refusal, Server, encode, seeds, wait_for
+from lib.harness.nodes import Machine, Server, whole
+from lib.harness.resp import Refusal, encode
+from lib.harness.wait import wait_for
 
 LARGE = b"x" * 1_000_000
 # Added to a node's port.
@@ -121,7 +123,7 @@ FLOODS = [pipelines, large_writes, idle_after_large_replies, unread_replies, unf
 
 
 def fill(node: Server, memory_mib: int) -> None:
-    client = Connection(node.process, node.port)
+    client = node.connect()
     for key in range(20 * memory_mib):
         with suppress(Refusal):
             client.ask("CL", "ALL", "SET", f"large:{key}" if key < 16 else key, LARGE if key < 16 else LARGE[:55_000])
@@ -140,9 +142,8 @@ def main() -> None:
 
     with ExitStack() as stack:
         machine = Machine(stack)
-        nodes = [machine.node(n, 0, seeds(range(3)), f"--memcached=127.0.0.1:{17383 + 10 * n}", memory_mib=memory_mib) for n in range(3)]
-        for node in nodes:
-            node.ready()
+        memcached = [f"--memcached=127.0.0.1:{machine.ports[n] + MEMCACHED}" for n in range(3)]
+        nodes = whole([machine.node(n, 0, machine.seeds(range(3)), memcached[n], memory_mib=memory_mib) for n in range(3)])
         fill(nodes[0], memory_mib)
         for flood in FLOODS:
             if flood.__name__ in sys.argv[3:] or not sys.argv[3:]:

@@ -19,7 +19,8 @@ from statistics import median
 from typing import Any
 
 from commands import VALUE, Sample, commands_on_keys, lines, samples_of
-from harness import Connection, Machine, Refusal, Word, free_port, seeds, started
+from lib.harness.nodes import Machine, Server
+from lib.harness.resp import Connection, Refusal, Word
 
 NODES, SIZES, TURNS, BOUND = 5, (10_000, 100_000), 3, 3
 # Elements in one command that fills a key, and the bytes of a string that stand for one element.
@@ -55,7 +56,7 @@ def can_grow(sample: Sample) -> bool:
 class Side:
     """Servers, the connection that is measured, and one that prepares its keys."""
 
-    def __init__(self, servers: Sequence[Connection], client: Connection, filler: Connection, templates: set[str]) -> None:
+    def __init__(self, servers: Sequence[Server], client: Connection, filler: Connection, templates: set[str]) -> None:
         self.servers, self.client, self.filler, self.templates = servers, client, filler, templates
 
     def words(self, line: str, prefix: str) -> list[Word]:
@@ -93,15 +94,15 @@ class Side:
 
 def shoal_sides(machine: Machine) -> list[Side]:
     """Through the leader, and through a node that is no owner."""
-    running = [machine.node(number, 0, seeds(range(NODES)), "--request-timeout=20s", memory_mib=2048) for number in range(NODES)]
-    nodes = {node.ready().port: Connection(node.process, node.port) for node in running}
-    filler = Connection(running[0].process, running[0].port)
+    running = [machine.node(number, 0, machine.seeds(range(NODES)), "--request-timeout=20s", memory_mib=2048) for number in range(NODES)]
+    nodes = {node.ready().port: node.connect() for node in running}
+    filler = running[0].connect()
     filler.ask("CL", "ALL")
     slot: Any = filler.ask("CLUSTER", "KEYSLOT", TAG)
     ranges: Any = filler.ask("CLUSTER", "SLOTS")
     owners = next([owner[1] for owner in row[2:]] for row in ranges if row[0] <= slot <= row[1])
     templates: set[str] = set()
-    return [Side(list(nodes.values()), nodes[port], filler, templates) for port in (owners[0], min(nodes.keys() - set(owners)))]
+    return [Side(running, nodes[port], filler, templates) for port in (owners[0], min(nodes.keys() - set(owners)))]
 
 
 def main() -> None:
@@ -109,11 +110,11 @@ def main() -> None:
     parser.add_argument("commands", nargs="*", type=str.upper, metavar="COMMAND", help="such as hget, or 'xinfo stream'")
     wanted = parser.parse_args().commands
     with ExitStack() as stack:
-        machine, port = Machine(stack), free_port()
-        flags = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", str(machine.directory)]
-        redis = stack.enter_context(started(port, machine.directory / "redis.log", "redis-server", *flags))
+        machine = Machine(stack)
+        peer = machine.redis("redis-server")
+        redis = peer.connect()
         near, far = shoal_sides(machine)
-        sides = [near, far, Side([redis], redis, redis, set())]
+        sides = [near, far, Side([peer], redis, redis, set())]
         names: Any = redis.ask("COMMAND", "LIST")
         known = {name.decode().upper() for name in names}
         samples = samples_of(set(commands_on_keys(near.client.ask("COMMAND"))))

@@ -13,7 +13,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-from harness import Machine, Server, seeds, thread_times, wait_for
+from lib.harness.nodes import Machine, Server
+from lib.harness.wait import wait_for
 
 SECONDS = int(os.environ.get("SECONDS_EACH", "10"))
 # Until the first rounds of anti-entropy are over.
@@ -23,13 +24,13 @@ SETTLE = 15
 def counters(nodes: list[Server]) -> tuple[int, int]:
     """Nanoseconds of processor time, and bytes."""
     sent = int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])
-    return sum(sum(thread_times(node.process.pid).values()) for node in nodes), sent
+    return sum(sum(node.thread_times().values()) for node in nodes), sent
 
 
 def measure(count: int) -> None:
     with ExitStack() as stack:
         machine = Machine(stack)
-        nodes = [machine.node(n, 0, seeds(range(count)), f"--zone={'abc'[n % 3]}", memory_mib=16, threads=2) for n in range(count)]
+        nodes = [machine.node(n, 0, machine.seeds(range(count)), f"--zone={'abc'[n % 3]}", memory_mib=16, threads=2) for n in range(count)]
         wait_for("all nodes are linked", lambda: all(node.ready().metric("peers_up") == count - 1 for node in nodes))
         time.sleep(SETTLE)
         before = counters(nodes)

@@ -13,7 +13,6 @@ machines of their own. TURNS, RATE, KEYS, TRAFFIC and PICTURE may be set. It nee
 import math
 import os
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -22,17 +21,10 @@ from pathlib import Path
 from statistics import median
 
 from chart import DOCS, text
-from harness import (
-    SHOAL,
-    TURNS,
-    Connection,
-    Machine,
-    Server,
-    connected,
-    seeds,
-    spread,
-    wait_for,
-)
+from lib.harness.nodes import SHOAL, Machine, Server
+from lib.harness.resp import Connection
+from lib.harness.turns import TURNS, spread
+from lib.harness.wait import wait_for
 
 PEER, TRAFFIC = os.environ.get("PEER", "redis-server"), os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
 RATE, KEYS = int(os.environ.get("RATE", "100000")), int(os.environ.get("KEYS", "300000"))
@@ -116,7 +108,7 @@ class Shoal(Side):
     name = "Shoal"
 
     def start(self, number: int) -> Server:
-        return self.machine.node(number, 0, seeds(range(3)), memory_mib=1024)
+        return self.machine.node(number, 0, self.machine.seeds(range(3)), memory_mib=1024)
 
     def wait_until_whole(self) -> None:
         for server in self.servers:
@@ -139,19 +131,16 @@ class Shoal(Side):
 
 class Peer(Side):
     name = Path(PEER).name.removesuffix("-server").capitalize()
-    PORT = 17479
 
     def start(self, number: int) -> Server:
-        port = self.PORT + number
-        # Fails if the port is taken: whoever listens there must not get the load.
-        socket.create_server(("127.0.0.1", port)).close()
+        port = self.machine.ports[number]
         flags = f"--port {port} --bind 127.0.0.1 --logfile {port}.log --dbfilename {port}.rdb --repl-diskless-sync-delay 0"
-        replica = f"--replicaof 127.0.0.1 {self.PORT} --repl-diskless-load swapdb" if number else ""
+        replica = f"--replicaof 127.0.0.1 {self.machine.ports[0]} --repl-diskless-load swapdb" if number else ""
         command = [PEER, "--save", "", "--dir", str(self.machine.directory), *flags.split(), *replica.split()]
-        return Server(self.machine.stack, port, command, None)
+        return Server(self.machine.stack, port, command)
 
     def primary(self) -> Connection:
-        return connected(self.servers[0].process, self.PORT)
+        return wait_for("the primary listens", self.servers[0].connect)
 
     def wait_for_info(self, line: bytes, count: int) -> None:
         primary = self.primary()

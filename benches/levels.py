@@ -10,7 +10,8 @@ import os
 from contextlib import ExitStack
 from statistics import median
 
-from harness import TURNS, Machine, addresses, shoal
+from lib.harness.nodes import Machine, addresses, shoal
+from lib.harness.turns import TURNS
 
 DURATION, RATE = os.environ.get("DURATION", "2"), os.environ.get("RATE", "2000")
 LEVELS = ("ONE", "QUORUM", "ALL", "LINEARIZABLE")

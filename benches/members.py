@@ -18,7 +18,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from harness import SHOAL, Machine, Server, addresses, seeds, shoal, wait_for
+from lib.harness.nodes import SHOAL, Machine, Server, addresses, shoal
+from lib.harness.wait import wait_for
 
 KEYS, RATE = int(os.environ.get("KEYS", "1000000")), os.environ.get("RATE", "1000")
 SLOTS = 16384
@@ -50,7 +51,7 @@ class Cluster:
         self.first = f"--node={self.nodes[1].address('grpc')}"
 
     def start(self, number: int) -> Server:
-        return self.machine.node(number, 0, seeds(range(3)), memory_mib=1024, threads=2)
+        return self.machine.node(number, 0, self.machine.seeds(range(3)), memory_mib=1024, threads=2)
 
     def join(self, *flags: str) -> None:
         self.nodes.append(node := self.start(len(self.nodes)).ready())

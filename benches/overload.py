@@ -21,7 +21,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from chart import text
-from harness import Connection, Machine, Word, encode, free_port, seeds, started
+from lib.harness.nodes import Machine, Server
+from lib.harness.resp import Connection, Word, encode
 
 DEPTH, DURATION = int(os.environ.get("DEPTH", "500")), float(os.environ.get("DURATION", "5"))
 LOADS = [float(it) for it in os.environ.get("LOADS", "0.5 1 2 5 10").split()]
@@ -70,7 +71,7 @@ def flood(clients: list[socket.socket], pipelines: list[bytes], rate: float) -> 
     return sent * DEPTH - errors, errors
 
 
-def measure(name: str, servers: list[Connection], ports: list[int], command: Callable[[str], list[Word]]) -> list[tuple[float, float]]:
+def measure(name: str, servers: list[Server], ports: list[int], command: Callable[[str], list[Word]]) -> list[tuple[float, float]]:
     """For each of the loads, the successes a second and the p99 of the modest client."""
     pipelines = [b"".join(encode(command(f"{n}:{key}")) for key in range(DEPTH)) for n in range(CONNECTIONS)]
 
@@ -85,7 +86,7 @@ def measure(name: str, servers: list[Connection], ports: list[int], command: Cal
             began, before = time.monotonic(), sum(it.milliseconds() for it in servers)
             done, errors = flood(clients, pipelines, rate)
             ended, used = time.monotonic(), (sum(it.milliseconds() for it in servers) - before) / 1000
-            Connection(servers[0].process, ports[0]).ask(*command("new"))
+            Connection(ports[0]).ask(*command("new"))
             times = f"{p99.result():.0f} ms | {1000 * (time.monotonic() - ended):.0f} ms"
             print(f"| {name} | {load} | {done / (ended - began):,.0f} | {done / used:,.0f} | {errors:,} | {times} |", flush=True)
             return done / (ended - began), p99.result()
@@ -120,14 +121,11 @@ def main() -> None:
         with ExitStack() as stack:
             machine = Machine(stack)
             members = machine.three(0)
-            gateways = [machine.node(3, 0, seeds(range(3))).ready()] if case == "get" else []
-            servers = [Connection(it.process, it.port) for it in members + gateways]
-            curves = {"Shoal, three nodes": measure(case, servers, [it.port for it in gateways or members], CASES[case])}
+            gateways = [machine.node(3, 0, machine.seeds(range(3))).ready()] if case == "get" else []
+            curves = {"Shoal, three nodes": measure(case, members + gateways, [it.port for it in gateways or members], CASES[case])}
             if (peer := os.environ.get("PEER")) and case != "set-quorum":
-                port = free_port()
-                with started(port, machine.directory / "peer.log", peer, "--bind", "127.0.0.1", "--port", str(port), "--save", "") as server:
-                    name = os.path.basename(peer)
-                    curves[f"one {name}"] = measure(f"{case}, {name}", [server], [port], CASES[case])
+                name, server = os.path.basename(peer), machine.redis(peer)
+                curves[f"one {name}"] = measure(f"{case}, {name}", [server], [server.port], CASES[case])
     if picture := os.environ.get("PICTURE"):
         Path(picture).write_text(draw(curves))
 

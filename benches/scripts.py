@@ -11,16 +11,13 @@ For a build without optimization, set REQUEST_TIMEOUT=100s and RUNS=1: that chec
 import os
 import re
 import sys
-import tempfile
 import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
+from contextlib import ExitStack
 from typing import NamedTuple
 
-from harness import Connection, Refusal, Reply, Word, free_port, started
+from lib.harness.nodes import Machine, Server, built
+from lib.harness.resp import Connection, Refusal, Reply, Word
 
-SHOAL = os.environ.get("SHOAL", "target/release/shoal")
 RUNS = int(os.environ.get("RUNS", "3"))
 KEY = "{scripts}key"
 
@@ -149,31 +146,24 @@ def fill(server: Connection, data: str, size: int) -> None:
             server.ask(command, KEY, *words[start : start + 10_000])
 
 
-def run(server: Connection, workload: Workload) -> tuple[float, Reply]:
+def run(server: Server, workload: Workload) -> tuple[float, Reply]:
     """The milliseconds and the answer."""
-    fill(server, workload.data, workload.size)
+    client = server.connect()
+    fill(client, workload.data, workload.size)
     before = server.milliseconds()
-    answer = server.ask("EVAL", f"local k, n = KEYS[1], {workload.size} {workload.source}", 1, KEY)
+    answer = client.ask("EVAL", f"local k, n = KEYS[1], {workload.size} {workload.source}", 1, KEY)
     return server.milliseconds() - before, answer
 
 
-@contextmanager
-def servers(log: Path) -> Iterator[tuple[Connection, Connection]]:
-    redis_port, ports = free_port(), {name: free_port() for name in ("resp", "http", "grpc", "gossip")}
-    flags = [f"--{name}=127.0.0.1:{port}" for name, port in ports.items()]
-    flags += ["--bootstrap", f"--state-dir={log.parent / 'state'}", "--log=warn,shoal_node::program=debug"]
+def start_node(machine: Machine) -> Server:
+    flags = ["--bootstrap", "--log=warn,shoal_node::program=debug"]
     if timeout := os.environ.get("REQUEST_TIMEOUT"):
         flags.append(f"--request-timeout={timeout}")
-    redis_flags = ["--bind", "127.0.0.1", "--port", str(redis_port), "--save", "", "--dir", str(log.parent)]
-    with (
-        started(redis_port, log, "redis-server", *redis_flags) as redis,
-        started(ports["resp"], log, SHOAL, "serve", *flags) as node,
-    ):
-        yield redis, node
+    return machine.serve(0, *flags).ready()
 
 
-def compare(workload: Workload, redis: Connection, node: Connection, log: Path) -> bool:
-    def quickest(server: Connection) -> tuple[float, Reply]:
+def compare(workload: Workload, redis: Server, node: Server) -> bool:
+    def quickest(server: Server) -> tuple[float, Reply]:
         return min((run(server, workload) for _ in range(RUNS)), key=lambda result: result[0])
 
     redis_milliseconds, expected = quickest(redis)
@@ -183,7 +173,7 @@ def compare(workload: Workload, redis: Connection, node: Connection, log: Path) 
     except Refusal as refusal:
         print(f"  {refusal}", flush=True)
         return False
-    steps = int(["0", *re.findall(r"steps\W+(\d+)", log.read_text())][-1])
+    steps = int(["0", *re.findall(r"steps\W+(\d+)", node.output())][-1])
     print(f"{milliseconds:>10.0f}{steps:>14,}" + ("" if answer == expected else "  another answer"), flush=True)
     return answer == expected
 
@@ -191,8 +181,10 @@ def compare(workload: Workload, redis: Connection, node: Connection, log: Path) 
 def main() -> None:
     chosen = [it for it in WORKLOADS if any(part in it.name for part in sys.argv[1:] or [""])]
     print(f"{'script':24}{'n':>12}{'Redis ms':>10}{'Shoal ms':>10}{'steps':>14}")
-    with tempfile.TemporaryDirectory() as work, servers(log := Path(work, "log")) as (redis, node):
-        passed = sum(compare(workload, redis, node, log) for workload in chosen)
+    with ExitStack() as stack:
+        machine = Machine(stack, built("release"))
+        redis, node = machine.redis("redis-server"), start_node(machine)
+        passed = sum(compare(workload, redis, node) for workload in chosen)
     print(f"{passed} of {len(chosen)} scripts ran")
     sys.exit(0 if chosen and passed == len(chosen) else 1)
 

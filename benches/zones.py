@@ -14,7 +14,8 @@ import threading
 import time
 from contextlib import ExitStack, suppress
 
-from harness import SHOAL, Connection, Machine, Word, encode, seeds
+from lib.harness.nodes import SHOAL, Machine, whole
+from lib.harness.resp import Connection, Word
 
 ROUND_TRIP, TIMED, COUNTED, DEPTH = 0.02, 30, 500, 100
 SCRIPT = f"return redis.call('INCR', KEYS[1]) -- {'x' * 10_000}"
@@ -61,10 +62,7 @@ class Relays:
 
 def measure(client: Connection, relays: Relays, words: list[Word]) -> str:
     def send(keys: range) -> None:
-        client.stream.write(b"".join(encode([str(word).replace("#", str(key)) for word in words]) for key in keys))
-        client.stream.flush()
-        for _ in keys:
-            client.reply()
+        client.pipeline(*([str(word).replace("#", str(key)) for word in words] for key in keys))
 
     trips = 0
     for key in range(COUNTED, COUNTED + TIMED):
@@ -80,14 +78,14 @@ def measure(client: Connection, relays: Relays, words: list[Word]) -> str:
 
 def column(relays: Relays, is_async: bool) -> list[str]:
     with ExitStack() as stack:
-        machine, ports = Machine(stack), [relays.open(17381 + 10 * n) for n in range(3)]
-        started = [machine.node(n, 0, seeds(range(3)), f"--zone={n}", f"--advertise-grpc=127.0.0.1:{port}") for n, port in enumerate(ports)]
-        first, *_ = [node.ready() for node in started]
+        machine = Machine(stack)
+        relayed = [f"--advertise-grpc=127.0.0.1:{relays.open(machine.ports[n] + 2)}" for n in range(3)]
+        first, *_ = whole([machine.node(n, 0, machine.seeds(range(3)), f"--zone={n}", relayed[n]) for n in range(3)])
         if is_async:
             subprocess.check_output([SHOAL, "level", "set", "--database=0", "--async", "--node", first.address("grpc")])
         # The leaders take their leases.
         time.sleep(3)
-        client = Connection(first.process, first.port)
+        client = first.connect()
         client.ask("SCRIPT", "LOAD", SCRIPT)
         return [measure(client, relays, words) for words in REQUESTS.values()]
 
