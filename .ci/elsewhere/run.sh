@@ -32,7 +32,7 @@ cp -r .ci/elsewhere/src Cargo.lock "$FOLDER"
 
 (cd "$FOLDER" && cargo metadata --format-version 1 >metadata.json)
 grep -q '"name":"shoal-client"' "$FOLDER/metadata.json"
-# The example of docs/SIMULATION.md, as that page has it copied.
+# The example of docs/use/SIMULATION.md, as that page has it copied.
 cp -r sim/examples/shop "$FOLDER"
 sed -i "s|{ path = \"[^\"]*\" }|{ git = \"$ADDRESS\" }|" "$FOLDER/shop/Cargo.toml"
 cp Cargo.lock "$FOLDER/shop"

@@ -1,6 +1,6 @@
 //! What the measurements of the store have in common: what is put in, how time and memory are read, and where they were.
 //!
-//! The measurements themselves stand in `benches/`, one file or folder each; `docs/BENCHMARKING.md` says how to run them.
+//! The measurements themselves stand in `benches/`, one file or folder each; `docs/internals/TESTING.md` says how to run them.
 
 use clap::Parser;
 

@@ -124,10 +124,10 @@ struct Readme;
 
 /// Likewise.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/ATOMIC.md")]
+#[doc = include_str!("../../docs/use/ATOMIC.md")]
 struct Atomic;
 
 /// Likewise.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/RUST.md")]
+#[doc = include_str!("../../docs/use/RUST.md")]
 struct Manual;

@@ -114,7 +114,7 @@ pub use runtime_config as live;
 
 /// Its Rust is tested with this crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/CLIENTS.md")]
+#[doc = include_str!("../../docs/use/CLIENTS.md")]
 struct Clients;
 
 /// Code that follows the changelog compiles with both builds of 0.1.0 and with later versions.

@@ -151,5 +151,5 @@ pub mod runner;
 
 /// Its Rust is tested with this crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/SIMULATION.md")]
+#[doc = include_str!("../../docs/use/SIMULATION.md")]
 struct Manual;

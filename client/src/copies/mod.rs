@@ -1,4 +1,4 @@
-//! Reads at ONE that the client answers itself: those of hot keys, and with a near cache any. `docs/HOT-KEYS.md` has the promises.
+//! Reads at ONE that the client answers itself: those of hot keys, and with a near cache any. `docs/use/HOT-KEYS.md` has the promises.
 //!
 //! A read that finds no copy in the `table` leads a [`Fetch`]. The driver of its stream keeps the result, so that results and
 //! invalidations take effect in the order in which the node sent them.

@@ -56,7 +56,7 @@ storage:
   # Keeps the data when all pods stop. Make `size` as large as the memory limit.
   snapshots: false
 
-# A second volume for the values that memory evicts: see FLASH.md. Take a class of local disks.
+# A second volume for the values that memory evicts: see MEMORY.md. Take a class of local disks.
 flash:
   # The size of the volume; 0 is none. The log takes nine tenths of it, and leaves at least 300 MiB to the file system.
   gibibytes: 0

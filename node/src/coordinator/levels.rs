@@ -1,4 +1,4 @@
-//! Which level a request is served at. `docs/CONSISTENCY.md` states the precedence.
+//! Which level a request is served at. `docs/use/CONSISTENCY.md` states the precedence.
 
 use super::{Coordinator, RequestOptions};
 use crate::{metrics::Operation, mutant};

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! `owners` chooses homes and partners. No message is sent until some member announces that it has evicted a value.
-//! `docs/STORE.md` has the promises.
+//! `docs/operate/MEMORY.md` has the promises.
 
 mod handover;
 mod owners;

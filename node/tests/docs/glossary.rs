@@ -4,7 +4,7 @@ use crate::{markdown::Document, workspace};
 use pulldown_cmark::{Event, Parser, Tag, TagEnd};
 use std::fs;
 
-const GLOSSARY: &str = "docs/GLOSSARY.md";
+const GLOSSARY: &str = "docs/reference/GLOSSARY.md";
 
 /// The text of each span of this style, in lower case.
 fn spans(text: &str, style: &Tag<'_>) -> Vec<String> {

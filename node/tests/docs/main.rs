@@ -18,11 +18,11 @@
 //! - After `<!-- machines: 10.0.0.1, 10.0.0.2 -->`, such a command runs once for each address, which is in `$ME`.
 //! - `cargo` may run and build the command. Tests and simulations are left to other tests (`DONE_ELSEWHERE`).
 //!
-//! Each term that a page sets in italics must stand in bold in `docs/GLOSSARY.md`.
+//! Each term that a page sets in italics must stand in bold in `docs/reference/GLOSSARY.md`.
 //!
 //! Variables, files and jobs last until the page ends. Each page has a network namespace, so the default ports are free.
 //!
-//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test docs -- --ignored documents` follows one page.
+//! `SHOAL_SNIPPETS_OF=docs/operate/OPERATIONS.md cargo test -p shoal-node --test docs -- --ignored documents` follows one page.
 #![cfg(not(madsim))]
 
 mod commands;

@@ -89,7 +89,7 @@ class Client:
 
 def balance(cluster: Cluster, order: list[int]) -> None:
     """Runs HAProxy as the manual has it, but sends all clients to the first node."""
-    manual = (HERE.parents[2] / "docs/CLIENTS.md").read_text()
+    manual = (HERE.parents[2] / "docs/use/CLIENTS.md").read_text()
     settings = re.findall(r"```text\n(listen shoal\n.*?)  server ", manual, re.DOTALL)[0].replace("leastconn", "first")
     servers = "".join(f"  server n{node} {host(node)}:{RESP}\n" for node in order)
     (cluster.folder / "haproxy.cfg").write_text(f"global\n  maxconn 100\n{settings}{servers}")

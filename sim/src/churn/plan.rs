@@ -10,7 +10,7 @@ const MACHINES: usize = 24;
 /// No run lasts so long.
 const LONG_GRACE: Duration = Duration::from_secs(900);
 
-/// `docs/SIMULATION.md` describes each.
+/// `docs/internals/TESTING.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Episode {
     Change,

@@ -245,7 +245,7 @@ mod tests {
         }
         .replay_command();
         assert!(printed.starts_with(PREFIX), "{printed}");
-        let lines = include_str!("../../../docs/SIMULATION.md").lines().chain([printed.as_str()]);
+        let lines = include_str!("../../../docs/internals/TESTING.md").lines().chain([printed.as_str()]);
         let lines = lines.filter(|line| !line.contains('`'));
         let commands: Vec<&str> = lines.filter_map(|line| Some(line.split_once(PREFIX)?.1)).collect();
         assert!(commands.len() > 3, "{commands:?}");

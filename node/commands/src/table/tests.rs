@@ -77,7 +77,7 @@ fn options_decide_how_some_commands_use_their_key() {
     }
 }
 
-/// The table of `docs/RESP.md` that lists all commands.
+/// The table of `docs/reference/RESP.md` that lists all commands.
 fn manual_table() -> String {
     let mut groups = BTreeMap::<_, [Vec<_>; 2]>::new();
     for row in offered() {
@@ -93,7 +93,7 @@ fn manual_table() -> String {
 }
 
 fn manual() -> String {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/RESP.md")).unwrap()
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/RESP.md")).unwrap()
 }
 
 #[test]
@@ -114,5 +114,8 @@ fn the_manual_names_only_commands_that_are_offered_or_refused_as_it_says() {
 #[test]
 fn the_manual_lists_all_commands() {
     let table = manual_table();
-    assert!(manual().contains(&format!("|---|\n{table}\n")), "docs/RESP.md needs these rows:\n{table}");
+    assert!(
+        manual().contains(&format!("|---|\n{table}\n")),
+        "docs/reference/RESP.md needs these rows:\n{table}"
+    );
 }

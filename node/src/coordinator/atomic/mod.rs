@@ -1,4 +1,4 @@
-//! Atomic operations: programs that read and change keys in one step. `docs/PROTOCOL.md` has the rules.
+//! Atomic operations: programs that read and change keys in one step. `docs/internals/PROTOCOL.md` has the rules.
 //!
 //! ```text
 //! any node:            each -> forward: to the leader, again until there is an answer

@@ -1,4 +1,4 @@
-//! Hot keys: short-lived copies answer their reads at ONE. `docs/HOT-KEYS.md` has the promises.
+//! Hot keys: short-lived copies answer their reads at ONE. `docs/use/HOT-KEYS.md` has the promises.
 //!
 //! ```text
 //! sampled reads, hits of clients -> gossip -> detect -> a spot per hot key -> serve

@@ -311,7 +311,7 @@ async fn the_page_on_metrics_names_what_is_exported() {
     for (name, family) in &exported.0 {
         assert!(!family.help.is_empty() && !family.kind.is_empty(), "{name} is not described");
     }
-    let page = read("docs/METRICS.md");
+    let page = read("docs/operate/METRICS.md");
     assert!(page.matches("`shoal_").count() > 10, "too few metrics were found");
     let faults = unknown_in(&page, &exported);
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));

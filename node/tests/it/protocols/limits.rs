@@ -1,4 +1,4 @@
-//! The table of `docs/LIMITS.md`: a node refuses what exceeds a figure, and names it.
+//! The table of `docs/reference/LIMITS.md`: a node refuses what exceeds a figure, and names it.
 
 use crate::support::cluster::{PATIENCE, TestCluster};
 use redis::{Value, aio::MultiplexedConnection};
@@ -9,8 +9,10 @@ type Request = Vec<Vec<u8>>;
 
 /// Each row with its figure, as it is written and as a number.
 fn rows() -> Vec<(&'static str, &'static str, usize)> {
-    let lines =
-        include_str!("../../../../docs/LIMITS.md").lines().filter(|line| line.starts_with("| ")).skip(1);
+    let lines = include_str!("../../../../docs/reference/LIMITS.md")
+        .lines()
+        .filter(|line| line.starts_with("| "))
+        .skip(1);
     let row = |line: &'static str| {
         let cells = Vec::from_iter(line.split('|').map(str::trim));
         let (number, unit) = cells[2].split_once(' ').unwrap_or((cells[2], ""));

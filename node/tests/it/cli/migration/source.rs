@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 /// The rules that the manual gives for the source's user.
 pub(super) fn documented_rules() -> &'static str {
-    let manual = include_str!("../../../../../docs/MIGRATION.md");
+    let manual = include_str!("../../../../../docs/operate/MIGRATION.md");
     manual.split('`').find(|part| part.contains("+psync")).unwrap()
 }
 
