@@ -9,6 +9,7 @@
 //! | `toml` | `shoal check-config` accepts it; later commands find it as `shoal.toml` |
 //! | `json` | it parses |
 //! | `rust` | the page is part of a crate's documentation, whose tests run it |
+//! | `java`, `go`, `properties` | none here: the tests of those libraries check them |
 //! | `text`, `ini`, `yaml`, `dockerfile` | none |
 //!
 //! - `<!-- varies: 59, 1890405 -->` before a block lets other words stand for these. `...` stands for any text, alone on a
@@ -174,6 +175,7 @@ mod planted {
         let broken = |text| rules::broken_links(&[Document::read("README.md", text)], &workspace());
         assert_eq!(broken("# A b\n\n[a](docs/) [b](#a-b) [b](README.md#a-b) [c](https://d.e)"), [""; 0]);
         assert_eq!(broken("\n[a](NONE.md)"), ["README.md:2: NONE.md leads nowhere"]);
+        assert_eq!(broken("![a](none.png)"), ["README.md:1: none.png leads nowhere"]);
         assert_eq!(broken("[b](#a-b)"), ["README.md:1: #a-b leads nowhere"]);
     }
 

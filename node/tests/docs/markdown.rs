@@ -72,7 +72,7 @@ impl Document {
                 event => {
                     notes.clear();
                     match event {
-                        Event::Start(Tag::Link { dest_url, .. }) => {
+                        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
                             document.links.push((line_of(text, range.start), dest_url.into_string()));
                         }
                         Event::Start(Tag::Heading { .. }) => heading = Some(String::new()),

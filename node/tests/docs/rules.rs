@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Kinds that are for reading only.
-const PROSE: &[&str] = &["dockerfile", "ini", "text", "yaml"];
+const PROSE: &[&str] = &["dockerfile", "go", "ini", "java", "properties", "text", "yaml"];
 /// Comments before a block that mean something.
 const NOTES: &[&str] = &["machines", "varies"];
 
