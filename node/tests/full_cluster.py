@@ -14,19 +14,22 @@ import os
 import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-import urllib.request
 from collections import Counter
-from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-SHOAL = str(Path(os.environ.get("SHOAL", "target/release/shoal")).resolve())
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
+from lib.harness.nodes import Machine, built
+from lib.harness.resp import Command, Connection, Frame, Refusal, as_text, decode
+from lib.harness.wait import wait_for
+
+SHOAL = built("release")
 MIB = 1 << 20
 PATIENCE = 180
 # Of the requests to nodes that are meant to serve.
@@ -35,7 +38,6 @@ LEAST_SUCCESS = 0.9
 FULL, LEAST_FULL = 0.85, 0.8
 SESSIONS, QUEUES, BACKLOG = 3000, 4, 200
 
-Command = Sequence[object]
 faults: list[str] = []
 
 
@@ -53,46 +55,29 @@ def say(what: str) -> None:
     print(time.strftime("%H:%M:%S", time.gmtime()), what, flush=True)
 
 
-def wait_until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {PATIENCE} s: {what}")
-        time.sleep(0.2)
-
-
 class Node:
-    def __init__(self, host: str, number: int, folder: Path, max_memory: int) -> None:
-        self.name, self.host, self.port = f"node{number}", host, 7379 + 100 * number
-        self.folder, self.max_memory = folder / self.name, max_memory
-        self.folder.mkdir()
+    """A server, and what is known of it."""
+
+    def __init__(self, machine: Machine, number: int, max_memory: int) -> None:
+        self.name, self.snapshots, self.max_memory = f"node {number}", machine.home(number) / "snapshot", max_memory
         self.is_serving = False
-        self.peak = self.evictions = 0
+        self.peak = 0
         self.was_full: list[bool] = []
-        self.start()
+        flags = [f"--snapshot-dir={self.snapshots}", f"--max-memory={max_memory}", "--eviction-policy=volatile-lru"]
+        self.server = machine.serve(number, machine.seeds(range(5)), *flags)
+
+    @property
+    def process(self) -> subprocess.Popen[bytes]:
+        return self.server.process
 
     def start(self) -> None:
-        seeds = ",".join(f"{self.host}:{7382 + 100 * number}" for number in range(5))
-        names = ["resp", "http", "grpc", "gossip"]
-        flags = [f"--{name}={self.host}:{port}" for port, name in enumerate(names, self.port)]
-        flags += [f"--seed={seeds}", "--state-dir=state", "--snapshot-dir=snapshot"]
-        flags += [f"--max-memory={self.max_memory}", "--eviction-policy=volatile-lru"]
-        with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen([SHOAL, "serve", *flags], cwd=self.folder, stderr=log)
+        self.server.start()
 
-    def get(self, path: str) -> str | None:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            with opener.open(f"http://{self.host}:{self.port + 1}{path}", timeout=3) as answer:
-                return str(answer.read().decode())
-        except OSError:
-            return None
-
-    def wait_for(self, check: str) -> None:
-        wait_until(f"{self.name} is {check}", lambda: self.get(f"/health/{check}") is not None)
+    def wait_until(self, check: str) -> None:
+        wait_for(f"{self.name} is {check}", lambda: self.server.is_healthy(check), PATIENCE)
 
     def serve(self) -> None:
-        self.wait_for("ready")
+        self.wait_until("ready")
         self.is_serving = True
 
     def interrupt(self, how: signal.Signals) -> None:
@@ -107,45 +92,17 @@ class Node:
     def note_peak(self) -> None:
         if self.process.poll() is not None:
             raise ChildProcessError(f"{self.name} has ended by itself with {self.process.returncode}")
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        self.peak = max(self.peak, int(status.split("VmHWM:")[1].split()[0]) * 1024)
+        self.peak = max(self.peak, self.server.resident_mib() * MIB)
 
     def is_full(self) -> bool:
-        samples: Counter[str] = Counter()
-        for line in (self.get("/metrics") or "").splitlines():
-            if line.startswith(("shoal_store_shard_bytes", "shoal_store_evictions_total")):
-                samples[line.split()[0].split("{")[0]] += int(line.split()[-1])
-        self.evictions = max(self.evictions, samples["shoal_store_evictions_total"])
-        return samples["shoal_store_shard_bytes"] >= FULL * self.max_memory
+        return self.server.metric("store_shard_bytes") >= FULL * self.max_memory
 
 
-class Connection:
-    def __init__(self, node: Node) -> None:
-        self.process = node.process
-        with socket.create_connection((node.host, node.port), timeout=5) as opened:
-            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.socket, self.replies = opened.dup(), opened.makefile("rb")
-
-    def ask(self, commands: Sequence[Command]) -> list[Any]:
-        lines = []
-        for command in commands:
-            lines += [f"*{len(command)}\r\n", *(f"${len(word)}\r\n{word}\r\n" for word in map(str, command))]
-        self.socket.sendall("".join(lines).encode())
-        return [self.read() for _ in commands]
-
-    def read(self) -> str | Unanswered | None:
-        line = self.replies.readline().decode()
-        if not line.endswith("\r\n"):
-            raise ConnectionError
-        kind, text = line[0], line[1:-2]
-        if kind != "$":
-            return Unanswered(text.split()[0]) if kind == "-" else text
-        if text == "-1":
-            return None
-        value = self.replies.read(int(text) + 2)
-        if len(value) < int(text) + 2:
-            raise ConnectionError
-        return value[:-2].decode()
+def outcome(frame: Frame) -> Any:
+    try:
+        return as_text(decode(frame))
+    except Refusal as refusal:
+        return Unanswered(str(refusal).split()[0])
 
 
 class Workload:
@@ -155,7 +112,7 @@ class Workload:
 
     def __init__(self, nodes: list[Node]) -> None:
         self.nodes, self.name = nodes, type(self).__name__.lower()
-        self.connections: dict[Node, Connection] = {}
+        self.connections: dict[subprocess.Popen[bytes], Connection] = {}
         self.outcomes: Counter[str] = Counter()
         self.numbers = itertools.count()
 
@@ -170,12 +127,13 @@ class Workload:
         while not (serving := [node for node in self.nodes if node.is_serving]):
             time.sleep(0.1)
         node = random.choice(serving)
+        process = node.process
         try:
-            if node not in self.connections or self.connections[node].process is not node.process:
-                self.connections[node] = Connection(node)
-            replies = self.connections[node].ask(commands)
+            if process not in self.connections:
+                self.connections[process] = node.server.connect(timeout=5)
+            replies = [outcome(frame) for frame in self.connections[process].frames(*commands)]
         except OSError as error:
-            self.connections.pop(node, None)
+            self.connections.pop(process, None)
             replies = [Unanswered(type(error).__name__)] * len(commands)
         self.outcomes.update(str(reply) if isinstance(reply, Unanswered) else "ok" for reply in replies)
         return replies
@@ -269,7 +227,7 @@ class Queue(Workload):
         return reply is not None
 
     def audit(self) -> None:
-        wait_until(f"{self.name} is empty", lambda: not all(self.pop() for _ in range(500)))
+        wait_for(f"{self.name} is empty", lambda: not all(self.pop() for _ in range(500)), PATIENCE)
         counts = f"{len(self.popped)} popped, {len(self.waiting)} missing, {self.unanswered_pops} pops unanswered"
         (fail if len(self.waiting) > self.unanswered_pops else say)(f"{self.name}: {counts}")
 
@@ -284,7 +242,7 @@ def pause(nodes: list[Node]) -> None:
 
 def kill(nodes: list[Node]) -> None:
     node = random.choice(nodes)
-    node.wait_for("safe-to-stop")
+    node.wait_until("safe-to-stop")
     node.interrupt(signal.SIGKILL)
     node.wait_for_exit(-signal.SIGKILL)
     time.sleep(random.uniform(0, 10))
@@ -295,11 +253,11 @@ def kill(nodes: list[Node]) -> None:
 def rolling_restart(nodes: list[Node]) -> None:
     """Every other node loses its snapshot, and rebuilds."""
     for number, node in enumerate(nodes):
-        node.wait_for("safe-to-stop")
+        node.wait_until("safe-to-stop")
         node.interrupt(signal.SIGTERM)
         node.wait_for_exit()
         if number % 2:
-            shutil.rmtree(node.folder / "snapshot")
+            shutil.rmtree(node.snapshots)
         node.start()
         node.serve()
 
@@ -314,7 +272,7 @@ def restart_of_all(nodes: list[Node]) -> None:
 
 def leave(nodes: list[Node]) -> None:
     node = nodes[-1]
-    subprocess.run([SHOAL, "leave", f"--node={node.host}:{node.port + 2}"], check=True, timeout=PATIENCE)
+    subprocess.run([SHOAL, "leave", f"--node={node.server.address('grpc')}"], check=True, timeout=PATIENCE)
     node.interrupt(signal.SIGTERM)
     node.wait_for_exit()
     nodes.pop()
@@ -345,9 +303,9 @@ def soak(nodes: list[Node], seconds: float) -> None:
     def fill() -> bool:
         for _ in range(40):
             filler.step()
-        return all(node.is_full() and node.evictions for node in nodes)
+        return all(node.is_full() and node.server.metric("store_evictions_total") for node in nodes)
 
-    wait_until("all nodes are full", fill)
+    wait_for("all nodes are full", fill, PATIENCE)
     filler.outcomes.clear()
     judged: list[Sessions | Queue] = [Sessions(nodes), *(Queue(nodes, number) for number in range(QUEUES))]
     workloads: list[Workload] = [filler, *judged]
@@ -377,19 +335,14 @@ def main() -> int:
     parser.add_argument("--mebibytes", type=int, default=64, help="max_memory of each node")
     options = parser.parse_args()
     folder = Path(tempfile.mkdtemp(prefix="shoal-full-"))
-    # On an address of its own, the ports stay free during a restart.
-    host = f"127.{random.randint(1, 250)}.{random.randint(1, 250)}.1"
-    nodes = [Node(host, number, folder, options.mebibytes * MIB) for number in range(5)]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     began = time.monotonic()
     try:
-        soak(nodes, options.minutes * 60)
+        with ExitStack() as stack:
+            machine = Machine(stack, SHOAL, folder)
+            soak([Node(machine, number, options.mebibytes * MIB) for number in range(5)], options.minutes * 60)
     except (OSError, subprocess.SubprocessError) as error:
         fail(str(error))
-    finally:
-        for node in nodes:
-            node.process.kill()
-            node.process.wait()
     say(f"nodes and clients used {sum(os.times()[:4]) / (time.monotonic() - began):.2f} cores")
     if faults:
         say(f"{len(faults)} faults; the logs are in {folder}")

@@ -16,67 +16,44 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
 
-SHOAL = str(Path(os.environ.get("SHOAL", "target/release/shoal")).resolve())
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
+from lib.harness.nodes import Machine, Server, built
+from lib.harness.resp import Refusal
+from lib.harness.wait import poll
+
 PATIENCE = 180
 # Loopback never fragments, so this drops what a link with an MTU of 1,400 would.
 RULES = "table inet mtu { chain in { type filter hook input priority 0; meta l4proto udp meta length > 1400 counter drop; }; }"
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-class Node:
-    def __init__(self, number: int, members: int, folder: Path) -> None:
-        self.name, self.host = f"shoal-cache-{number}", host(number)
-        self.members, self.folder = members, folder / self.name
-        self.folder.mkdir()
-        self.start()
-
-    def start(self) -> None:
-        seeds = ",".join(f"{host(number)}:7382" for number in range(self.members))
-        words = [SHOAL, "serve", "--node-id", self.name, "--seed", seeds, "--state-dir", str(self.folder)]
-        words += ["--threads", "1", "--max-memory", "64MiB"]
-        for flag, port in [("--resp", 7379), ("--http", 7380), ("--grpc", 7381), ("--gossip", 7382)]:
-            words += [flag, f"{self.host}:{port}"]
-        with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen(words, stderr=log, env={"SHOAL_SECRET": "a secret of these tests"})
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def sees_alive(self) -> int:
-        """How many members it counts as live; none if it does not answer."""
-        try:
-            with HTTP.open(f"http://{self.host}:7380/metrics", timeout=10) as answer:
-                found = re.search(r"^shoal_members_live (\d+)", answer.read().decode(), re.MULTILINE)
-        except OSError:
-            return 0
-        return int(found[1]) if found else 0
+def sees_alive(node: Server) -> int:
+    """How many members it counts as live; none if it does not answer."""
+    try:
+        return int(node.metric("members_live", timeout=10))
+    except (OSError, Refusal):
+        return 0
 
 
-def host(number: int) -> str:
-    return f"127.0.{1 + number // 250}.{1 + number % 250}"
-
-
-def crash_loop(node: Node, stop: threading.Event, starts: list[float]) -> None:
+def crash_loop(node: Server, stop: threading.Event, starts: list[float]) -> None:
     while not stop.wait(1):
-        node.kill()
+        node.stop(kill=True)
         node.start()
         starts.append(time.monotonic())
 
 
-def watch(members: list[Node], seconds: float) -> list[str]:
+def watch(members: list[Server], seconds: float) -> list[str]:
     """What goes wrong within `seconds`. A verdict of gossip lasts a round, so every member is asked twice a second."""
     end, faults = time.monotonic() + seconds, list[str]()
     while time.monotonic() < end and not faults:
         began = time.monotonic()
-        for node in members:
+        for number, node in enumerate(members):
             if node.process.poll() is not None:
-                faults.append(f"{node.name} has exited")
-            elif (alive := node.sees_alive()) != len(members):
-                faults.append(f"{node.name} counts {alive} of {len(members)} members as live")
+                faults.append(f"node {number} has exited")
+            elif (alive := sees_alive(node)) != len(members):
+                faults.append(f"node {number} counts {alive} of {len(members)} members as live")
         time.sleep(max(0, began + 0.5 - time.monotonic()))
     return faults
 
@@ -86,24 +63,20 @@ def dropped() -> int:
     return sum(map(int, re.findall(r"packets (\d+)", rules)))
 
 
-def run(count: int, seconds: float, folder: Path) -> list[str]:
-    nodes = [Node(number, count, folder) for number in range(count + 1)]
+def run(count: int, seconds: float, machine: Machine) -> list[str]:
+    flags = [machine.seeds(range(count)), "--threads=1", "--max-memory=64MiB"]
+    nodes = [machine.serve(number, f"--node-id=shoal-cache-{number}", *flags) for number in range(count + 1)]
     members, stop, starts = nodes[:count], threading.Event(), list[float]()
     looping = threading.Thread(target=crash_loop, args=(nodes[count], stop, starts))
     looping.start()
     try:
-        deadline = time.monotonic() + PATIENCE
-        while any(node.sees_alive() != count for node in members):
-            if time.monotonic() > deadline:
-                return [f"the members did not all see each other within {PATIENCE} s"]
-            time.sleep(0.5)
+        if not poll(lambda: all(sees_alive(node) == count for node in members), PATIENCE):
+            return [f"the members did not all see each other within {PATIENCE} s"]
         print(f"{count} members see each other", flush=True)
         return watch(members, seconds)
     finally:
         stop.set()
         looping.join()
-        for node in nodes:
-            node.kill()
         print(f"the gateway restarted {len(starts)} times")
 
 
@@ -118,7 +91,8 @@ def main() -> int:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     subprocess.run(["nft", RULES], check=True)
     folder = Path(tempfile.mkdtemp(prefix="shoal-large-"))
-    faults = run(options.nodes, options.seconds, folder)
+    with ExitStack() as stack:
+        faults = run(options.nodes, options.seconds, Machine(stack, built("release"), folder))
     if count := dropped():
         faults.append(f"{count} datagrams were above 1,400 bytes")
     for fault in faults:

@@ -16,14 +16,16 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
 
-from clients.servers import PATIENCE, TARGET, Connection, free_ports
+sys.path.append(str(Path(__file__).resolve().parents[2] / "benches"))
+from lib.harness.nodes import Machine, built, whole
+from lib.harness.resp import PATIENCE
+from lib.harness.wait import wait_for
 
-SHOAL = os.environ.get("SHOAL", str(TARGET / "debug/shoal"))
+SHOAL = built("debug")
 BROWSER = shutil.which("chromium") or shutil.which("google-chrome")
 # A terminal would clear itself, and a browser would make an element.
 ODD_KEY, ODD_NAME = "hot\x1b[2J<hr id=x>", "<b>flood</b>"
@@ -32,10 +34,9 @@ ODD_KEY, ODD_NAME = "hot\x1b[2J<hr id=x>", "<b>flood</b>"
 def until(what, look, holds, seconds=PATIENCE):
     began, seen = time.monotonic(), None
     while time.monotonic() - began < seconds:
-        with contextlib.suppress(ConnectionError):
-            if holds(seen := look()):
-                print(f"ok after {time.monotonic() - began:.1f} s: {what}", flush=True)
-                return seen
+        if holds(seen := look()):
+            print(f"ok after {time.monotonic() - began:.1f} s: {what}", flush=True)
+            return seen
         time.sleep(0.2)
     sys.exit(f"error: not within {seconds} s: {what}\n{seen}")
 
@@ -48,32 +49,25 @@ class Scene:
     """Three nodes, their clients, a terminal and a browser."""
 
     def __init__(self, stack):
-        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        ports, self.nodes = free_ports(12), []
-        self.resp, self.http, self.grpc = ports[::4], ports[1], ports[2]
-        seeds = ",".join(f"127.0.0.1:{port}" for port in ports[3::4])
-        for at, name in enumerate("abc"):
-            flags = [f"--{door}=127.0.0.1:{ports[4 * at + i]}" for i, door in enumerate(["resp", "http", "grpc", "gossip"])]
-            flags += [f"--node-id={name}", f"--seed={seeds}", f"--state-dir={self.folder / name}", "--vnodes=16", "--log=error"]
-            self.nodes.append(stack.enter_context(subprocess.Popen([SHOAL, "serve", *flags], stdout=subprocess.DEVNULL)))
-            stack.callback(self.nodes[-1].kill)
-        store = ["CL", "ALL", "SET", "report:2026", "v" * 2**20]
-        until("the cluster takes writes", lambda: Connection(self.resp[0]).ask(store), lambda replies: replies == ["+OK"])
+        machine = Machine(stack, SHOAL)
+        self.folder = machine.directory
+        self.nodes = whole([machine.serve(n, machine.seeds(range(3)), f"--node-id={name}", "--vnodes=16") for n, name in enumerate("abc")])
+        wait_for("the cluster takes writes", lambda: self.nodes[0].connect().ask("CL", "ALL", "SET", "report:2026", "v" * 2**20))
         self.tmux("new-session", "-d", "-x", "80", "-y", "24", "sh")
         stack.callback(self.tmux, "kill-server")
 
     def repeat(self, node, name, commands, pause):
         def run():
             with contextlib.suppress(OSError):
-                client = Connection(self.resp[node])
-                client.ask(["CLIENT", "SETNAME", name])
-                while client.ask(*commands):
+                client = self.nodes[node].connect()
+                client.ask("CLIENT", "SETNAME", name)
+                while client.frames(*commands):
                     time.sleep(pause)
 
         threading.Thread(target=run, daemon=True).start()
 
     def load(self, name, key):
-        Connection(self.resp[0]).ask(["SET", key, "12"])
+        self.nodes[0].connect().ask("SET", key, "12")
         self.repeat(0, name, [["GET", key]] * 10, 0.02)
         self.repeat(1, "reports", [["GET", "report:2026"]], 0.5)
         self.repeat(1, "checkout", [["CL", "ALL", "SET", "cart:7", "3"]], 0.05)
@@ -86,14 +80,14 @@ class Scene:
         return self.tmux("capture-pane", "-p", *flags)
 
     def start_top(self):
-        top = f"NO_COLOR= {shlex.quote(SHOAL)} top --node 127.0.0.1:{self.grpc}"
+        top = f"NO_COLOR= {shlex.quote(SHOAL)} top --node {self.nodes[0].address('grpc')}"
         self.tmux("send-keys", f'clear; mode=$(stty -g); {top} && [ "$(stty -g)" = "$mode" ] && echo restored', "Enter")
 
     def browse(self, *flags, url=None):
         quiet = ["--disable-background-networking", "--disable-component-update", "--no-first-run", "--no-proxy-server"]
         quiet += ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", f"--user-data-dir={self.folder / 'profile'}"]
         command = [BROWSER, "--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--virtual-time-budget=900", *quiet]
-        command += [*flags, url or f"http://127.0.0.1:{self.http}/"]
+        command += [*flags, url or f"http://{self.nodes[0].address('http')}/"]
         return subprocess.run(command, check=True, capture_output=True, text=True, timeout=PATIENCE).stdout
 
 
@@ -105,7 +99,7 @@ def check(scene):
     until("top names both callers and both keys, as text", scene.screen, names, seconds=10)
 
     scene.tmux("resize-window", "-x", "160", "-y", "45")
-    scene.nodes[2].send_signal(signal.SIGSTOP)
+    scene.nodes[2].process.send_signal(signal.SIGSTOP)
     outage = has("^DEGRADED", "^c +no answer", r"^ALL +[\d.]+ +(0\.)?[1-9]", r"^SET cart:7 .* ALL +c +checkout .* ALL needs 3")
     until("top shows the errors and the frozen owner", scene.screen, outage)
 
@@ -122,7 +116,7 @@ def check(scene):
     scene.tmux("send-keys", "Space")
     until("space pauses", scene.screen, has("paused"))
     scene.tmux("send-keys", "Space")
-    scene.nodes[0].kill()
+    scene.nodes[0].stop(kill=True)
     until("top outlives its node", scene.screen, has("this report is old", "^SET cart:7"))
     scene.tmux("send-keys", "q")
     until("q restores the terminal", scene.screen, lambda text: text.startswith("restored"))
@@ -144,7 +138,7 @@ def take_pictures(scene, folder):
     scene.tmux("resize-window", "-x", "150", "-y", "33")
     time.sleep(65)
     scene.start_top()
-    scene.nodes[2].send_signal(signal.SIGSTOP)
+    scene.nodes[2].process.send_signal(signal.SIGSTOP)
     time.sleep(20)
     drawn = scene.folder / "top.html"
     drawn.write_text(as_html(scene.screen("-e", "-N")))

@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import random
+import re
 import shutil
 import socket
 import subprocess
@@ -16,7 +17,7 @@ from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
-from .resp import PATIENCE, Connection
+from .resp import PATIENCE, Connection, Refusal
 from .wait import poll, wait_for
 
 TARGET = Path(__file__).resolve().parents[3] / "target"
@@ -91,8 +92,8 @@ class Server:
     def connect(self, timeout: float | None = PATIENCE) -> Connection:
         return Connection(self.port, self.host, timeout)
 
-    def get(self, path: str) -> str:
-        with HTTP.open(f"http://{self.address('http')}{path}", timeout=PATIENCE) as answer:
+    def get(self, path: str, timeout: float = PATIENCE) -> str:
+        with HTTP.open(f"http://{self.address('http')}{path}", timeout=timeout) as answer:
             return str(answer.read().decode())
 
     def is_healthy(self, check: str) -> bool:
@@ -101,9 +102,12 @@ class Server:
             return True
         return False
 
-    def metric(self, name: str) -> float:
-        lines = (line.rsplit(" ", 1) for line in self.get("/metrics").splitlines())
-        return next(float(number) for series, number in lines if series.removeprefix("shoal_") == name)
+    def metric(self, name: str, timeout: float = PATIENCE) -> float:
+        """The sum of its series."""
+        numbers = re.findall(rf"^(?:shoal_)?{re.escape(name)}(?:{{.*}})? (\S+)$", self.get("/metrics", timeout), re.MULTILINE)
+        if not numbers:
+            raise Refusal(f"there is no metric {name}")
+        return sum(map(float, numbers))
 
     def resident_mib(self, field: str = "VmHWM") -> int:
         return int(Path(f"/proc/{self.process.pid}/status").read_text().split(f"{field}:")[1].split()[0]) >> 10

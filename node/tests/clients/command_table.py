@@ -44,10 +44,10 @@ def tokens(arguments):
 
 def facts(port):
     """For each command and subcommand, its facts by name."""
-    connection = servers.Connection(port, protocol=3)
+    connection = servers.connect(port, protocol=3)
 
     def ask(*words):
-        return plain(connection.ask(words)[0])
+        return plain(connection.frames(words)[0])
 
     members = {category: set(ask("ACL", "CAT", category)) for category in ask("ACL", "CAT")}
     infos, docs, found = ask("COMMAND"), ask("COMMAND", "DOCS"), {}

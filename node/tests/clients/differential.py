@@ -117,7 +117,7 @@ def are_close(name, ours, theirs):
     a, b = number(ours), number(theirs)
     if times := TIMES.fullmatch(name):
         unit = 1000 if times[1] else 1
-        return a > 0 and 0 < b < FIRST_INSTANT * unit and abs(a - b) < 10 * servers.PATIENCE * unit
+        return a > 0 and 0 < b < FIRST_INSTANT * unit and abs(a - b) < 10 * servers.REQUEST_TIMEOUT * unit
     if name.endswith(("INCRBYFLOAT", "INCREX")) and math.isclose(a, b, rel_tol=1e-15):
         raise Rounded
     if (ours, theirs) == (f":{2**63 - 1}", f":{-(2**63)}"):
@@ -150,27 +150,27 @@ class Side:
     """The connections to one of the two, and its keyspace events."""
 
     def __init__(self, ports):
-        self.nodes = {protocol: [servers.Connection(port, protocol) for port in ports] for protocol in (2, 3)}
-        self.subscriber = servers.Connection(ports[-1])
-        self.subscriber.ask(["PSUBSCRIBE", "*"])
+        self.nodes = {protocol: [servers.connect(port, protocol) for port in ports] for protocol in (2, 3)}
+        self.subscriber = servers.connect(ports[-1])
+        self.subscriber.frames(["PSUBSCRIBE", "*"])
 
     def ask_all(self, command, protocol=2):
         for node in self.nodes[protocol]:
             node.send(command)
         for node in self.nodes[protocol]:
-            reply = node.reply()
+            reply = node.frame()
             assert not is_error(reply), reply
 
     def run(self, protocol, step, keys):
         """The reply to each command. Of a transaction that is discarded, the reply to each when it was queued."""
         node = self.nodes[protocol][step.node % len(self.nodes[protocol])]
         if step.form == "pipeline":
-            return node.ask(*step.commands)
+            return node.frames(*step.commands)
         if step.form == "script":
             arguments = [word for command in step.commands for word in [str(len(command)), *command]]
-            [replies] = node.ask(["EVAL", SCRIPT, str(len(keys)), *keys, *arguments])
+            [replies] = node.frames(["EVAL", SCRIPT, str(len(keys)), *keys, *arguments])
         else:
-            _, *queued, replies = node.ask(["MULTI"], *step.commands, ["EXEC"])
+            _, *queued, replies = node.frames(["MULTI"], *step.commands, ["EXEC"])
             if is_error(replies) and any(map(is_error, queued)):
                 return queued
         if is_limited(replies):
@@ -184,7 +184,7 @@ class Side:
         self.ask_all(["PUBLISH", "end", ""])
         events, ends = {f"__keyspace@0__:{key}".encode(): [] for key in keys}, 0
         while ends < len(self.nodes[2]):
-            *_, channel, event = self.subscriber.reply()
+            *_, channel, event = self.subscriber.frame()
             ends += channel == b"end"
             events.get(channel, []).append(event.decode())
         return list(events.values())
@@ -193,7 +193,7 @@ class Side:
 class Comparison:
     def __init__(self, shoal_ports, redis_port):
         self.shoal, self.redis, self.runs = Side(shoal_ports), Side([redis_port]), itertools.count()
-        [[_, *names]] = self.redis.nodes[2][0].ask(["ACL", "CAT", "read"])
+        [[_, *names]] = self.redis.nodes[2][0].frames(["ACL", "CAT", "read"])
         self.reading = {name.decode() for name in names}
 
     def difference(self, sequence):
@@ -218,13 +218,13 @@ class Comparison:
                 return "a limit of 9 MiB, although no value is huge"
         finally:
             for side in self.shoal, self.redis:
-                side.nodes[2][0].ask(["DEL", *keys])
+                side.nodes[2][0].frames(["DEL", *keys])
         return None
 
     def reads(self, keys):
         redis, reads = self.redis.nodes[2][0], []
         for key in keys:
-            kind, start = redis.ask(["TYPE", key], ["GETRANGE", key, "0", "3"])
+            kind, start = redis.frames(["TYPE", key], ["GETRANGE", key, "0", "3"])
             # The bytes of a HyperLogLog differ: Shoal caches no count in them.
             lines = ["TYPE key", "PEXPIRETIME key", *(["PFCOUNT key"] if start == b"HYLL" else READS[kind])]
             reads += [line.replace("key", key).split() for line in lines]

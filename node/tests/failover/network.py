@@ -3,18 +3,20 @@
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "benches"))
+from lib.harness.nodes import SHOAL, Server, serve_command
+from lib.harness.resp import Connection, as_text
+from lib.harness.wait import poll
+
 NODES = range(3)
-RESP, HTTP, SENTINEL = 7379, 7380, 26379
+RESP, SENTINEL = 7379, 26379
 PASSWORD = "a-password-of-these-tests"
 # Seconds. No wait for a healthy cluster comes near it.
 PATIENCE = 60
@@ -48,27 +50,11 @@ def create() -> None:
 
 
 def wait(condition: Callable[[], object], patience: float = PATIENCE) -> bool:
-    deadline = time.monotonic() + patience
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.05)
-    return True
+    return bool(poll(condition, patience))
 
 
-def ask(address: str, port: int, *lines: str) -> list[str]:
-    """The words of the replies; none if the port is closed."""
-    with contextlib.suppress(OSError), socket.create_connection((address, port), PATIENCE) as connection:
-        connection.sendall("".join(f"{line}\r\n" for line in [f"AUTH {PASSWORD}", *lines, "QUIT"]).encode())
-        return connection.makefile().read().split()[1:-1]
-    return []
-
-
-def has_quorum(node: int) -> bool:
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with contextlib.suppress(OSError), direct.open(f"http://{host(node)}:{HTTP}/health/quorum", timeout=PATIENCE):
-        return True
-    return False
+def ask(address: str, port: int, line: str) -> Any:
+    return as_text(Connection(port, address).pipeline(["AUTH", PASSWORD], line.split())[1])
 
 
 class Cluster:
@@ -86,13 +72,12 @@ class Cluster:
         self.stack.callback(end, process)
         return process
 
-    def serve(self, node: int) -> subprocess.Popen[str]:
-        seeds = ",".join(f"{peer(other)}:7382" for other in NODES)
-        command = ["ip", "netns", "exec", f"n{node}", os.environ["SHOAL"], "serve", f"--seed={seeds}", *self.flags]
-        command += [f"--state-dir={self.folder}/{node}", "--single-slot-databases=0", "--max-memory=256MiB", "--vnodes=64"]
-        command += [f"--resp={host(node)}:{RESP}", f"--http={host(node)}:{HTTP}", f"--sentinel={host(node)}:{SENTINEL}"]
-        command += [f"--grpc={peer(node)}:7381", f"--gossip={peer(node)}:7382"]
-        return self.spawn(command, env={"PATH": os.environ["PATH"], "SHOAL_SECRET": PASSWORD[::-1], "SHOAL_PASSWORD": PASSWORD})
+    def serve(self, node: int) -> Server:
+        command = ["ip", "netns", "exec", f"n{node}", "env", f"SHOAL_PASSWORD={PASSWORD}"]
+        command += serve_command(SHOAL, self.folder / str(node), RESP, host(node), peer(node))
+        command += ["--seed=" + ",".join(f"{peer(other)}:7382" for other in NODES), f"--sentinel={host(node)}:{SENTINEL}"]
+        command += ["--single-slot-databases=0", "--max-memory=256MiB", "--vnodes=64", *self.flags]
+        return Server(self.stack, RESP, command, self.folder / "log", host(node))
 
     def whole(self) -> int:
         """Waits until all nodes take clients and agree on the master. Returns that."""
@@ -102,11 +87,11 @@ class Cluster:
             masters.clear()
             for node in NODES:
                 others = ask(host(node), SENTINEL, "SENTINEL SENTINELS mymaster")
-                shards = ask(host(node), RESP, "CLUSTER SHARDS")
-                if others[:1] != ["*2"] or not has_quorum(node) or not shards or {"fail", "loading"} & set(shards):
+                shards = str(ask(host(node), RESP, "CLUSTER SHARDS"))
+                if len(others) != 2 or not self.nodes[node].is_healthy("quorum") or "'fail'" in shards or "'loading'" in shards:
                     return False
-                masters.update(ask(host(node), SENTINEL, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster")[2:3])
-            return len(masters) == 1 and ask(host(0), RESP, "SET ready 1") == ["+OK"]
+                masters.update((ask(host(node), SENTINEL, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") or [])[:1])
+            return len(masters) == 1 and ask(host(0), RESP, "SET ready 1") == "OK"
 
         if not wait(is_whole):
             self.fail("the cluster does not form")
@@ -116,17 +101,17 @@ class Cluster:
         if fault == "cut":
             ip(f"link set peers{node} nomaster")
         else:
-            self.nodes[node].send_signal({"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "restart": signal.SIGTERM}[fault])
+            self.nodes[node].process.send_signal({"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "restart": signal.SIGTERM}[fault])
         if fault in ("kill", "restart"):
-            self.nodes[node].wait(PATIENCE)
+            self.nodes[node].process.wait(PATIENCE)
 
     def mend(self, fault: str, node: int) -> None:
         if fault == "cut":
             ip(f"link set peers{node} master peers")
         elif fault == "freeze":
-            self.nodes[node].send_signal(signal.SIGCONT)
+            self.nodes[node].process.send_signal(signal.SIGCONT)
         else:
-            self.nodes[node] = self.serve(node)
+            self.nodes[node].start()
 
     def fail(self, why: str) -> None:
         sys.exit("\n".join([*(self.folder / "log").read_text().splitlines()[-40:], f"error: {why}"]))

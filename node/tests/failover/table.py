@@ -81,7 +81,7 @@ class Client:
         counts: list[int] = []
 
         def count() -> list[int]:
-            counts.extend(int(word[1:]) for word in ask(host(node), RESP, f"EXISTS {' '.join(keys)}")[:1] if word[0] == ":")
+            counts.append(ask(host(node), RESP, f"EXISTS {' '.join(keys)}"))
             return counts
 
         return len(keys) - (counts[0] if wait(count) else 0)

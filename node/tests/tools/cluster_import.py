@@ -2,7 +2,7 @@
 
 import subprocess
 
-from harness import ADDRESSES
+from common import ADDRESSES
 from source import SOURCE, expect_moved, source
 
 with source() as (redis, _):

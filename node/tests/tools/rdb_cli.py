@@ -2,7 +2,7 @@
 
 import subprocess
 
-from harness import ADDRESSES
+from common import ADDRESSES
 from source import expect_moved, source
 
 host, port = ADDRESSES[0].split(":")

@@ -3,7 +3,7 @@
 import os
 import subprocess
 
-from harness import ADDRESSES, Node
+from common import ADDRESSES, Node
 from source import expect_moved, source
 
 with source() as (redis, folder):

@@ -3,7 +3,7 @@
 import re
 import subprocess
 
-from harness import ADDRESSES, fill, running
+from common import ADDRESSES, fill, running
 
 fill()
 CLI = ["redis-cli", "-u", f"redis://{ADDRESSES[0]}"]

@@ -3,7 +3,7 @@
 import http.client
 import os
 
-from harness import ADDRESSES, eventually, expect, fill, running
+from common import ADDRESSES, eventually, expect, fill, running
 
 LISTEN = os.environ["TRY_SPARE"]
 

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from harness import ADDRESSES, running
+from common import ADDRESSES, running
 from source import SOURCE, expect_moved, source
 
 for reader in ["sync", "scan", "rdb"]:

@@ -1,6 +1,6 @@
 """A REPLAY of commands that RedisInsight sends to a cluster. RedisInsight itself does not run."""
 
-from harness import TYPES, eventually, expect, fill, primaries
+from common import TYPES, eventually, expect, fill, primaries
 
 seed = fill()
 expect(seed.fields("CLUSTER INFO")["cluster_state"], "ok")
@@ -13,7 +13,7 @@ nodes = primaries("redisinsight-browser-1")
 # The overview.
 LIVE = ["instantaneous_ops_per_sec", "instantaneous_input_kbps", "instantaneous_output_kbps", "used_cpu_user", "used_memory"]
 for node in nodes:
-    eventually(lambda: all(float(node.fields()[field]) > 0 for field in LIVE))
+    eventually(lambda node=node: all(float(node.fields()[field]) > 0 for field in LIVE))
 expect(sum(node("DBSIZE") for node in nodes), len(TYPES))
 
 # The browser.

@@ -4,7 +4,7 @@ import contextlib
 import os
 import tempfile
 
-from harness import TYPES, Node, eventually, expect, fill, running
+from common import TYPES, Node, eventually, expect, fill, running
 
 SOURCE = os.environ["TRY_SPARE"]
 READS = {"string": "GET {}", "hash": "HGETALL {}", "list": "LRANGE {} 0 -1", "set": "SMEMBERS {}", "zset": "ZRANGE {} 0 -1 WITHSCORES"}

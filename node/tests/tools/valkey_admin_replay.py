@@ -1,6 +1,6 @@
 """A REPLAY of commands that Valkey Admin sends to a cluster. Valkey Admin itself does not run."""
 
-from harness import TYPES, Node, expect, fill
+from common import TYPES, Node, expect, fill
 
 seed = fill()
 # Its library, GLIDE, takes one of the three nodes for the primary of all slots.
@@ -13,7 +13,7 @@ expect(metrics, ["key-count", 1])
 monitor = Node()
 monitor("MONITOR")
 seed("GET user:1")
-assert monitor.reply().endswith('"GET" "user:1"')
+assert monitor.line().endswith('"GET" "user:1"')
 
 # The browser.
 expect(node("DBSIZE"), len(TYPES))

@@ -1,41 +1,28 @@
-"""What the scripts share: connections that send exactly the given words, and the data that tools look at."""
+"""What the scripts share: connections that take and return text, and the data that tools look at."""
 
 import contextlib
 import os
-import socket
 import subprocess
-import time
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[3] / "benches"))
+from lib.harness.resp import Connection, as_text
+from lib.harness.wait import wait_for
 
 ADDRESSES = os.environ["TRY_RESP"].split(",")
 TYPES = {f"user:{n}": "string" for n in range(100)} | {name: name for name in ["string", "hash", "list", "set", "zset"]}
 
 
-class Refused(Exception):
-    pass
-
-
-class Node:
+class Node(Connection):
     def __init__(self, address=ADDRESSES[0], name=None):
-        self.stream = socket.create_connection(tuple(address.split(":")), timeout=60).makefile("rwb")
+        host, port = address.split(":")
+        super().__init__(int(port), host)
         if name:
             self(f"CLIENT SETNAME {name}")
 
     def __call__(self, line):
-        words = line.split(" ")
-        self.stream.write((f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode())
-        self.stream.flush()
-        return self.reply()
-
-    def reply(self):
-        line = self.stream.readline().decode().rstrip()
-        kind, rest = line[0], line[1:]
-        if kind == "-":
-            raise Refused(rest)
-        if kind in "+:":
-            return rest if kind == "+" else int(rest)
-        if rest == "-1":
-            return None
-        return [self.reply() for _ in range(int(rest))] if kind == "*" else self.stream.read(int(rest) + 2)[:-2].decode()
+        return as_text(self.ask(*line.split(" ")))
 
     def fields(self, line="INFO"):
         return dict(row.split(":", 1) for row in self(line).splitlines() if ":" in row)
@@ -57,13 +44,7 @@ def expect(got, wanted):
 
 
 def eventually(holds):
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if result := holds():
-                return result
-        time.sleep(0.05)
-    raise TimeoutError
+    return wait_for("the condition holds", holds, 60)
 
 
 @contextlib.contextmanager
