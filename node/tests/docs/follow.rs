@@ -9,6 +9,7 @@ use crate::{
     terminal::{Ran, Terminal},
 };
 use std::{fs, time::Duration};
+use tokio::time::{Instant, sleep};
 
 /// Where a block of settings is kept for the commands below it.
 const SETTINGS_FILE: &str = "shoal.toml";
@@ -16,6 +17,9 @@ const SETTINGS_FILE: &str = "shoal.toml";
 const VARIES: &str = "varies";
 /// The note that names the machines a block is for; the first of them stands in the block.
 const MACHINES: &str = "machines";
+/// The note that lets the commands of a block be repeated, and the pause between attempts.
+const EVENTUALLY: &str = "eventually";
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Something that a document says and that is not so.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,6 +30,7 @@ pub(crate) struct Follower<'a> {
     document: &'a Document,
     sandbox: &'a Sandbox,
     network: &'a Network,
+    patience: Duration,
     terminal: Terminal,
 }
 
@@ -36,7 +41,7 @@ impl<'a> Follower<'a> {
         network: &'a Network,
         patience: Duration,
     ) -> Self {
-        Self { document, sandbox, network, terminal: Terminal::open(sandbox, network, patience) }
+        Self { document, sandbox, network, patience, terminal: Terminal::open(sandbox, network, patience) }
     }
 
     /// Follows it until something is not as it says: what comes later may rest on that.
@@ -72,17 +77,28 @@ impl<'a> Follower<'a> {
                 );
             }
         }
+        let may_repeat = block.notes.iter().any(|note| note.name == EVENTUALLY);
         for command in &commands {
-            let ran = if command.holds_the_terminal() {
-                let programs = on_machines(&command.text, values(block, MACHINES));
-                let reachable: Vec<_> = programs.iter().map(|text| self.network.reachable(text)).collect();
-                self.terminal.hold(&reachable).await
-            } else {
-                self.terminal.run(&self.network.reachable(&command.text)).await
-            };
-            self.judge(command, &ran, values(block, VARIES))?;
+            let deadline = Instant::now() + self.patience;
+            while let Err(fault) = self.attempt(block, command).await {
+                if !may_repeat || Instant::now() > deadline {
+                    return Err(fault);
+                }
+                sleep(PAUSE).await;
+            }
         }
         Ok(())
+    }
+
+    async fn attempt(&mut self, block: &Block, command: &Typed) -> Result<(), Fault> {
+        let ran = if command.holds_the_terminal() {
+            let programs = on_machines(&command.text, values(block, MACHINES));
+            let reachable: Vec<_> = programs.iter().map(|text| self.network.reachable(text)).collect();
+            self.terminal.hold(&reachable).await
+        } else {
+            self.terminal.run(&self.network.reachable(&command.text)).await
+        };
+        self.judge(command, &ran, values(block, VARIES))
     }
 
     fn judge(&self, command: &Typed, ran: &Ran, varying: &[String]) -> Result<(), Fault> {

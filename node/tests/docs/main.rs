@@ -14,6 +14,7 @@
 //!
 //! - `<!-- varies: 59, 1890405 -->` before a block lets other words stand for these. `...` stands for any text, alone on a
 //!   line for any lines.
+//! - After `<!-- eventually -->`, each command is repeated until it does what is shown. So it must be safe to repeat.
 //! - `shoal dev` and `shoal serve` without `&` keep running until a later block starts nodes or the page ends. Then they must
 //!   stop well.
 //! - After `<!-- machines: 10.0.0.1, 10.0.0.2 -->`, such a command runs once for each address, which is in `$ME`.
@@ -226,6 +227,15 @@ mod planted {
         check("```console\n$ echo 1\n2\n```\n", expected).await;
         check("```console\n$ echo 1\n```\n", "planted.md:2: the document shows").await;
         check("```console\n$ echo error: no\nerror: no\n```\n", "shows an error, and it succeeds").await;
+    }
+
+    #[tokio::test]
+    async fn a_command_is_repeated_only_where_the_document_says_so() {
+        let third_time = "```console\n$ echo $((++TRIES))\n3\n```\n";
+        check(third_time, "planted.md:2: the document shows").await;
+        check(&format!("<!-- eventually -->\n{third_time}"), "").await;
+        let never = "<!-- eventually -->\n```sh\nfalse\n```\n";
+        check_in(&Network::without_ports(), SOON, never, "planted.md:3: ").await;
     }
 
     #[tokio::test]

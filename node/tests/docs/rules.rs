@@ -9,7 +9,7 @@ use std::{
 /// Kinds that are for reading only.
 const PROSE: &[&str] = &["dockerfile", "go", "ini", "java", "properties", "text", "yaml"];
 /// Comments before a block that mean something.
-const NOTES: &[&str] = &["machines", "varies"];
+const NOTES: &[&str] = &["eventually", "machines", "varies"];
 
 /// How a block is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
