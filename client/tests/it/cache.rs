@@ -37,6 +37,13 @@ async fn a_call_overrides_its_handle_and_that_overrides_the_url() -> Result<(), 
 }
 
 #[tokio::test]
+async fn a_node_without_commands_by_name_fails_them_with_the_version_that_they_need() {
+    let cache = Cache::from(FakeCluster::start_alone().await.connect().await);
+    let error = cache.command(("INCR", "n")).await.unwrap_err();
+    assert!(error.to_string().contains("need Shoal 0.1.3") && !error.may_have_applied(), "{error}");
+}
+
+#[tokio::test]
 async fn an_error_says_whether_a_retry_is_safe() {
     let cluster = FakeCluster::start_alone().await;
     for (kind, maybe, is_retryable) in [

@@ -124,7 +124,7 @@ async fn the_tests_of_ci_are_those_of_the_readme() {
     let ci = workspace().join(".ci/run");
     // Its own function, with a cargo that only notes what it is asked.
     let run = format!(
-        "( set -euo pipefail; OUT=$HOME/ci SHOAL_RELEASED=$HOME; mkdir $OUT; eval \"$(sed -n '/^fail() {{/,/^}}/p;/^tests() {{/,/^}}/p' {})\"; tests )",
+        "( set -euo pipefail; OUT=$HOME/ci; mkdir $OUT; eval \"$(sed -n '/^fail() {{/,/^}}/p;/^tests() {{/,/^}}/p' {})\"; tests )",
         ci.display()
     );
     let ran = Terminal::open(&sandbox, &network, PATIENCE).run(&run).await;

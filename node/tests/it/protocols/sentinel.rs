@@ -388,14 +388,13 @@ async fn both_ports_speak_tls_and_sentinel_checks_a_password_only_if_it_gets_one
 
 mod upgrades {
     use super::*;
-    use crate::upgrades::{LAST_RELEASE, command_of};
+    use crate::upgrades::previous;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "needs the releases in SHOAL_RELEASED"]
+    #[ignore = "needs node/tests/released/previous.sh"]
     async fn nodes_of_the_last_release_count_for_the_majority_and_are_never_named() {
-        let folder = tempfile::tempdir().unwrap();
         let (sentinel, standalone) = (free(), free());
-        let mut nodes = Processes::start_by(&command_of(LAST_RELEASE, &folder), 3, 0, ["--vnodes=16"]);
+        let mut nodes = Processes::start_by(&previous(), 3, 0, ["--vnodes=16"]);
         nodes.all_ready().await;
         nodes.running[0].kill();
         let mut command = serve(&nodes.listen, nodes.listen[0], &nodes.state_dir(0));

@@ -1,16 +1,15 @@
 //! Regions whose members run a release.
 
 use super::{SMALL, refusals::beside, world::Region};
-use crate::upgrades::{LAST_RELEASE, command_of};
+use crate::upgrades::previous;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the releases in SHOAL_RELEASED"]
+#[ignore = "needs node/tests/released/previous.sh"]
 async fn a_region_of_6411937_exchanges_changes_with_one_of_today() {
-    let folder = tempfile::tempdir().unwrap();
     let mut eu = Region::new(1, SMALL);
     let mut us = beside(&eu, "us", SMALL);
     eu.name("eu", &format!("us={}", us.listen[0].grpc));
-    eu.running = vec![eu.serve(0, Some(&command_of(LAST_RELEASE, &folder)))];
+    eu.running = vec![eu.serve(0, Some(&previous()))];
     eu.ready().await;
     eu.run("SET early 1").await;
     us.start();

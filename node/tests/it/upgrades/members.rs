@@ -1,6 +1,6 @@
 //! Members come and go while some of them run the last release.
 
-use super::{LAST_RELEASE, RELEASE_WITH_LEVELS, command_of};
+use super::previous;
 use crate::{
     members::processes::Processes,
     support::{
@@ -32,12 +32,11 @@ async fn change(processes: &Processes, asked: usize, command: &str, node: usize)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the releases in SHOAL_RELEASED"]
+#[ignore = "needs node/tests/released/previous.sh"]
 async fn nodes_of_both_releases_join_and_leave_and_a_dead_one_is_removed() {
-    let folder = tempfile::tempdir().unwrap();
     let options = ["--request-timeout", "20s", "--vnodes", "64", "--dead-node-grace", "8s"];
     // Nodes 0, 1 and 4 stay on the release.
-    let mut processes = Processes::start_by(&command_of(LAST_RELEASE, &folder), 3, 2, options);
+    let mut processes = Processes::start_by(&previous(), 3, 2, options);
     processes.all_ready().await;
     for i in [2, 3] {
         processes.running[i].kill();
@@ -63,23 +62,4 @@ async fn nodes_of_both_releases_join_and_leave_and_a_dead_one_is_removed() {
             cell.read(&mut client).await.unwrap();
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn edits_at_one_are_refused_while_a_member_runs_0ac8feb() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut processes =
-        Processes::start_by(&command_of(RELEASE_WITH_LEVELS, &folder), 3, 0, ["--vnodes", "64"]);
-    processes.all_ready().await;
-    processes.running[2].kill();
-    processes.running[2] = processes.serve(2);
-    processes.ready(2).await;
-    let upgraded = processes.listen[2].grpc.to_string();
-    eventually("edits at ONE are refused", async || {
-        let said = run(&["level", "set", "--database", "0", "--async", "--node", &upgraded], b"").await;
-        assert_ne!(said.code, Some(0), "{}", said.text());
-        said.stderr.contains("runs an older one")
-    })
-    .await;
 }

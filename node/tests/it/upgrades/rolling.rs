@@ -1,7 +1,7 @@
 //! A rolling upgrade and back, in which no request may fail. There are more nodes than copies, so old and new nodes forward to
 //! each other. Each node returns with another number of threads.
 
-use super::{LAST_RELEASE, command_of, restart};
+use super::{previous, restart};
 use crate::{
     members::processes::Processes,
     support::{
@@ -31,10 +31,9 @@ struct Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the releases in SHOAL_RELEASED"]
+#[ignore = "needs node/tests/released/previous.sh"]
 async fn no_request_fails_through_an_upgrade_from_6411937_and_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let (old, new) = (command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program()));
+    let (old, new) = (previous(), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
     processes.threads = vec![8, 1, 3, 24];
     let mut clients = Vec::new();

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Builds the command of the last release from git, once, for the tests of upgrades. SHOAL_PREVIOUS may name a ready one instead.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+
+readonly COMMIT=6411937dba6c0c885419a5718161aa8868d7029a
+readonly COMMAND=$PWD/target/released/shoal-${COMMIT:0:7}
+
+build() {
+    # A shallow clone lacks it.
+    git cat-file -e "$COMMIT" || git fetch --quiet --unshallow
+    # Outside the checkout, whose `.cargo` would apply too.
+    sources=$(mktemp -d)
+    trap 'rm -rf "$sources"' EXIT
+    git archive "$COMMIT" | tar -x -C "$sources"
+    # Without lints and optimization, which take minutes. Like the shipped command, it has no debug assertions.
+    export RUSTC_WORKSPACE_WRAPPER='' CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false
+    (cd "$sources" && cargo build --locked --package shoal-node --bin shoal --target-dir target)
+    mkdir -p "${COMMAND%/*}"
+    mv "$sources/target/debug/shoal" "$COMMAND"
+}
+
+if [[ -z ${SHOAL_PREVIOUS:-} && ! -x $COMMAND ]]; then build; fi
+"${SHOAL_PREVIOUS:-$COMMAND}" --version
