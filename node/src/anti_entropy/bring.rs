@@ -18,6 +18,9 @@ const LISTED_BYTES: usize = 48;
 /// An owner that has not named its extra copies after this time gets their values.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The place of the owner that gets it, the hash of its key, and its version.
+type EvictionRecord = (usize, u64, Version);
+
 /// The owners of a vnode, on their way to hold the same. Each step is `None` if it did not come to its end.
 pub(super) struct Bringing<'a> {
     pub(super) settle: &'a AntiEntropy,
@@ -59,12 +62,12 @@ impl Bringing<'_> {
         for missing in missing {
             match missing.from {
                 Some(holder) => by_holder.entry(holder).or_default().push(missing),
-                None => evicted.push(missing),
+                None => evicted.extend(eviction_records(&missing)),
             }
         }
         for (holder, held) in by_holder {
             for held in held.chunks(limits::ROUND_PAGE) {
-                evicted.extend(self.send_held(holder, held).await?);
+                evicted.extend(self.send_held(holder, held).await?.iter().flat_map(eviction_records));
             }
         }
         self.send_eviction_records(&evicted).await
@@ -72,7 +75,7 @@ impl Bringing<'_> {
 
     /// Takes out what an owner has evicted as an extra copy, and has had no room to remember. An eviction record does for those.
     /// Otherwise each pass of a busy cache would send all its new values once more.
-    async fn take_extra_copies(&self, missing: &mut Vec<Missing>) -> Vec<Missing> {
+    async fn take_extra_copies(&self, missing: &mut Vec<Missing>) -> Vec<EvictionRecord> {
         let (replicas, mut extra) = (&self.settle.replicas, Vec::new());
         for (place, owner) in self.group.owners.iter().enumerate() {
             let lacked =
@@ -89,7 +92,7 @@ impl Bringing<'_> {
                 lacked.into_iter().zip(reply.unwrap_or_default()).filter(|(_, is_extra)| *is_extra)
             {
                 missing.to.retain(|to| *to != place);
-                extra.push(Missing { from: None, to: vec![place], ..*missing });
+                extra.push((place, missing.hash, missing.version));
             }
         }
         missing.retain(|it| !it.to.is_empty());
@@ -181,15 +184,12 @@ impl Bringing<'_> {
         Some(declined)
     }
 
-    async fn send_eviction_records(&self, evicted: &[Missing]) -> Option<()> {
+    async fn send_eviction_records(&self, evicted: &[EvictionRecord]) -> Option<()> {
         for evicted in evicted.chunks(limits::ROUND_PAGE) {
             let _admitted = self.admit().await;
             let mut by_owner: BTreeMap<u16, Vec<(u64, Version)>> = BTreeMap::new();
-            for missing in evicted {
-                for place in &missing.to {
-                    let ghosts = by_owner.entry(self.group.owners[*place]).or_default();
-                    ghosts.push((missing.hash, missing.version));
-                }
+            for (place, hash, version) in evicted {
+                by_owner.entry(self.group.owners[*place]).or_default().push((*hash, *version));
             }
             let vnode = self.vnode;
             let ops =
@@ -222,6 +222,10 @@ impl Bringing<'_> {
         self.settle.metrics.rounds_bytes.inc_by(bytes as u64);
         self.settle.window.count(bytes);
     }
+}
+
+fn eviction_records(missing: &Missing) -> impl Iterator<Item = EvictionRecord> {
+    missing.to.iter().map(|to| (*to, missing.hash, missing.version))
 }
 
 fn bytes_of(key: &Key, entry: &Entry) -> usize {

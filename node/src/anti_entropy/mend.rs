@@ -1,7 +1,6 @@
 //! Pure: what which owner lacks, from what each of them has listed.
 
 use shoal_proto::types::{Listed, Version};
-use std::collections::BTreeMap;
 
 /// A version that some owners lack.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,25 +35,24 @@ pub fn covered(pages: &[Page]) -> Option<u64> {
 /// What is missing where, up to `through`. Owners are the places of `pages`.
 #[must_use]
 pub fn missing(pages: &[Page], through: u64) -> Vec<Missing> {
-    let mut keys: BTreeMap<u64, Vec<(usize, Listed)>> = BTreeMap::new();
+    let mut all = Vec::new();
     for (owner, page) in pages.iter().enumerate() {
-        for listed in page.listed.iter().filter(|listed| listed.hash <= through) {
-            keys.entry(listed.hash).or_default().push((owner, *listed));
-        }
+        all.extend(page.listed.iter().filter(|listed| listed.hash <= through).map(|listed| (owner, listed)));
     }
-    let each = keys.into_iter().filter_map(|(hash, listed)| {
+    all.sort_by_key(|(_, listed)| listed.hash);
+    let each = all.chunk_by(|(_, one), (_, other)| one.hash == other.hash).filter_map(|listed| {
         let newest = listed.iter().map(|(_, listed)| rank(&listed.version)).max()?;
         let knows = |owner: usize| {
             let mut own = listed.iter().filter(|(of, _)| *of == owner);
             own.any(|(_, listed)| rank(&listed.version) == newest)
         };
         let to: Vec<usize> = (0..pages.len()).filter(|owner| !knows(*owner)).collect();
-        let newest_of = |(_, listed): &&(usize, Listed)| rank(&listed.version) == newest;
+        let newest_of = |(_, listed): &&(usize, &Listed)| rank(&listed.version) == newest;
         let holder = listed.iter().filter(newest_of).find(|(_, listed)| !listed.ghost);
         let (_, any) = listed.iter().find(newest_of)?;
         let version = holder.map_or(any.version, |(_, listed)| listed.version);
         let from = holder.map(|(owner, _)| *owner);
-        (!to.is_empty()).then_some(Missing { hash, version, from, to })
+        (!to.is_empty()).then_some(Missing { hash: any.hash, version, from, to })
     });
     each.collect()
 }

@@ -77,8 +77,23 @@ impl Shard {
             self.displace(at, vnode, hash);
         }
         self.agreement.note_eviction();
-        self.add(&New::without_value(hash, eviction_record, &[]), Cause::Round);
+        let new = New::without_value(hash, eviction_record, &[]);
+        if self.would_drop_first(&new) {
+            self.agreement.marks.note_dropped(vnode, version.stamp());
+            self.agreement.note_drop(&eviction_record);
+            self.counters.eviction_records_dropped += 1;
+            return;
+        }
+        self.add(&new, Cause::Round);
         self.shed(EVICTIONS, Need::Tombstone);
+    }
+
+    /// Whether there is no room for an eviction record, and newer ones have gone already. To store it would drop yet another, which
+    /// the next pass of anti-entropy would have to bring back.
+    fn would_drop_first(&self, new: &New<'_>) -> bool {
+        !new.fields.is_guarded
+            && Some(new.fields.rank().stamp()) <= self.newest_dropped_record
+            && self.entries.tombstones().bytes + self.entries.cost(new) > self.limits.tombstone_bytes
     }
 
     /// `entry` with the later expiry of the two, if it is the value of the eviction record.

@@ -110,6 +110,27 @@ fn a_missing_write_passes_for_evicted_only_where_extra_copies_of_its_age_have_le
     assert_eq!([passes(HERE, 1, LATER), passes(THERE, 2, LATER), passes(THERE, 1, None)], [false; 3]);
 }
 
+#[test]
+fn an_eviction_record_displaces_no_newer_one_and_still_removes_an_older_value() {
+    let store = sharing(MemoryPolicy::Volatile(EvictionPolicy::Lru));
+    let write_at = |second, vnode, key: &Key| {
+        store.put_copy(vnode, key, &value(second, LATER, vec![0; 400]), Cause::User, Holders::Several, NOW)
+    };
+    [HERE, THERE].into_iter().for_each(|vnode| store.seal(vnode, Tag::FIRST));
+    write_at(1, HERE, &key("old0"));
+    for key in keys("flood", 4 * VALUES) {
+        write_at(3, THERE, &key);
+    }
+    let (before, old) = (store.digests(THERE), keys("old", 100));
+    assert_eq!(count_held(&store, HERE, &old), 1);
+    for key in &old {
+        store.copy_eviction_record(HERE, store.hash(key), value(2, LATER, "v").rank(), Cause::Round, NOW);
+    }
+    assert_eq!((store.digests(THERE), count_held(&store, HERE, &old)), (before, 0));
+    assert_eq!(store.newest_dropped(HERE), Some(tag(2)));
+    store.check();
+}
+
 /// Deletes `a` at second 10, and forgets that once it is settled.
 fn delete_and_settle(store: &Store) {
     put(store, "a", Entry::tombstone(tag(10)), Cause::User);
