@@ -14,12 +14,12 @@ pub use crate::frontend::{
 
 use prost::Message as _;
 use shoal_peer::{
-    batch::{Guess, Packed, Source},
+    batch::{Packed, Source},
     message,
     round::{Intent, Promise},
 };
 use shoal_proto::types::{
-    Fence, NodeState, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, RingRecord,
+    Accept, Fence, NodeState, OperationNumber, Output, Prepare, Program, ReplicaAnswer, ReplicaOp, RingRecord,
 };
 use shoal_proto::wire::{replica::v1 as replica, ring::v1 as ring};
 
@@ -39,7 +39,7 @@ pub fn peer_messages(data: &[u8]) {
                 assert_eq!(NodeState::try_from(ring::NodeState::from(state.clone())), Ok(state));
             }
         }
-        4 => packed::<Guess>(bytes),
+        4 => packed::<(Prepare, Accept)>(bytes),
         5 => packed::<(Intent, Promise)>(bytes),
         6 => packed::<(Program, OperationNumber)>(bytes),
         7 => {

@@ -51,7 +51,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
 
 /// The hook by which the handshake of a node offers no more than the last release does.
-const OLD_PROTOCOL: &str = "speaks protocol 3";
+const OLD_PROTOCOL: &str = "speaks the oldest protocol";
 
 /// The hook by which a node gossips, but nobody can dial it.
 pub(crate) const UNREACHABLE: &str = "takes no connections";

@@ -58,18 +58,20 @@ pub const SCRIPTS: &[Script] = &[
             vec![write(0), apart, unheard_by(&[1], write(0)), unheard_by(&[0], read(1)), mend(0, 2)]
         },
     },
-    // As below, with a request of its own: protocol 3 has no deletion in a batch.
+    // As below, with requests of their own: a deletion behind a large write joins no batch.
     Script {
         name: "late-deletion-across-restart",
         catches: &["ignore_stamp_generations"],
-        cluster: |options| Options {
-            request_timeout: Duration::from_secs(5),
-            old_nodes: [3].into(),
-            ..with_a_gateway(options)
-        },
+        cluster: |options| Options { request_timeout: Duration::from_secs(5), ..with_a_gateway(options) },
         steps: || {
+            let large = each_call(write(3), |client, via, call| Step::Call {
+                client: client + 1,
+                via,
+                call: Call { bytes: 70_000, ..call },
+            });
             let late =
-                [cut(3, 1), cut(3, 2), begin(delete(3)), ms(50), restart_empty(0), mend(3, 1)].concat();
+                [cut(3, 1), cut(3, 2), begin(large), begin(delete(3)), ms(50), restart_empty(0), mend(3, 1)]
+                    .concat();
             let read = [ms(1), unheard_by(&[1], read(0))].concat();
             vec![vec![Step::Leave(3)], write(0), late, answered(3), read, mend(3, 2), vec![Step::Join(3)]]
         },

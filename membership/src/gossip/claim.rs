@@ -80,23 +80,13 @@ impl Claim {
     }
 
     /// Takes in what the node at `from` says under this node's id.
-    pub(super) fn hear(
-        &mut self,
-        from: SocketAddr,
-        sender: Option<Sender>,
-        message: &Message,
-        now: Duration,
-    ) {
+    pub(super) fn hear(&mut self, from: SocketAddr, sender: Sender, message: &Message, now: Duration) {
         let namesakes = message.entries.iter().filter(|entry| entry.name == self.name);
-        // 0.1.2 names earlier starts, too.
+        // A message may name earlier starts, too.
         let latest = namesakes.max_by_key(|it| (it.start.number, it.start != self.start));
         let Some(entry) = latest.filter(|_| from != self.start.address) else { return };
         let is_accepted = self.standing == Standing::Accepted;
-        let is_senior = match sender {
-            Some(sender) => sender.age > now,
-            None => !is_accepted && from != entry.start.address,
-        };
-        let is_believed = is_senior && (!is_accepted || message.kind == Kind::SynAck);
+        let is_believed = sender.age > now && (!is_accepted || message.kind == Kind::SynAck);
         if entry.start == self.start && entry.heartbeat <= self.heartbeat {
             if entry.heartbeat > 0 {
                 self.standing = Standing::Accepted;

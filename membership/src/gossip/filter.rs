@@ -10,10 +10,8 @@ use super::{
     roster::{FirstHand, Heard, Roster},
 };
 use crate::hooks::mutant;
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-/// The most addresses of 0.1.2 that are kept. One that is forgotten shows itself with its next message.
-const MAX_OLD_PEERS: usize = 4_096;
 /// The most forgotten starts at its own address that a node is reminded of.
 const FORGOTTEN: usize = 8;
 
@@ -23,8 +21,6 @@ pub(super) struct Filter {
     pub(super) allegiance: Allegiance,
     pub(super) roster: Roster,
     rest_of_syn: Vec<u8>,
-    /// Where 0.1.2 runs, which cannot put parts together.
-    old_peers: BTreeSet<SocketAddr>,
     serial: u16,
 }
 
@@ -53,7 +49,7 @@ pub(super) struct Passed {
 impl Filter {
     pub(super) fn new(cluster: &str, claim: Claim, allegiance: Allegiance, roster: Roster) -> Self {
         let rest_of_syn = message::rest_of_syn(cluster);
-        Self { claim, allegiance, roster, rest_of_syn, old_peers: BTreeSet::new(), serial: 0 }
+        Self { claim, allegiance, roster, rest_of_syn, serial: 0 }
     }
 
     /// The payloads of the datagrams that carry a message of chitchat.
@@ -67,7 +63,7 @@ impl Filter {
             message.entries.extend(self.roster.forgotten_at(to).take(FORGOTTEN));
         }
         self.serial = self.serial.wrapping_add(1);
-        if self.old_peers.contains(&to) || mutant::active("gossip_in_one_datagram") {
+        if mutant::active("gossip_in_one_datagram") {
             vec![parts::whole(&message, self.sender(now))]
         } else {
             parts::split(&message, self.sender(now), self.serial)
@@ -77,24 +73,22 @@ impl Filter {
     pub(super) fn incoming(&mut self, arrival: &Arrival, now: Duration) -> Verdict {
         let (from, sender, mut rest) = (arrival.origin.address, arrival.sender, Vec::new());
         let Some(mut message) = arrival.message(&mut rest) else { return Verdict::Malformed };
-        let cluster_id = sender.map_or(0, |sender| sender.cluster_id);
-        match self.allegiance.hear(cluster_id, message.kind, now) {
-            Hearing::Listen => self.note_release(from, sender),
+        match self.allegiance.hear(sender.cluster_id, message.kind, now) {
+            Hearing::Listen => {}
             Hearing::NotYet => return Verdict::Ignore,
-            Hearing::OtherCluster => return Verdict::OtherCluster(cluster_id),
+            Hearing::OtherCluster => return Verdict::OtherCluster(sender.cluster_id),
         }
         self.claim.hear(from, sender, &message, now);
-        let start = sender.map(|sender| Start { number: sender.number, address: from });
-        let own =
-            message.entries.iter().find(|entry| Some(entry.start) == start && entry.heartbeat > 0).copied();
-        if let Some(sender) = sender.filter(|_| own.is_some() && arrival.is_whole()) {
+        let start = Start { number: sender.number, address: from };
+        let own = message.entries.iter().find(|entry| entry.start == start && entry.heartbeat > 0).copied();
+        if own.is_some() && arrival.is_whole() {
             self.claim.hear_all(sender.age, &message.entries);
         }
         if self.claim.is_probing(now) {
             return Verdict::Ignore;
         }
         let is_probe = message.kind == Kind::Syn && message.entries.is_empty();
-        let is_anonymous = own.is_none() && sender.is_some() && message.kind != Kind::Ack && !is_probe;
+        let is_anonymous = own.is_none() && message.kind != Kind::Ack && !is_probe;
         if is_anonymous || own.is_some_and(|own| self.is_of_a_copy(&own, &message)) {
             return Verdict::Ignore;
         }
@@ -124,7 +118,7 @@ impl Filter {
     /// The entries that chitchat gets, and whether it lacks the room for others.
     fn sift<'a>(&mut self, entries: &[Entry<'a>], now: Duration) -> (Vec<Entry<'a>>, bool) {
         let (mut passed, mut is_cut) = (Vec::with_capacity(entries.len()), false);
-        // The latest start of a node first, so that the earlier ones which 0.1.2 names never count.
+        // The latest start of a node first, so that earlier ones never count.
         for entry in entries.iter().rev() {
             let heard = match entry.name == self.claim.name {
                 true if entry.start == self.claim.start => Heard::Passed,
@@ -161,21 +155,10 @@ impl Filter {
             let me = Entry { heartbeat: self.claim.heartbeat, ..Entry::mention(own.name, self.claim.start) };
             return (me.start != own.start).then_some(me);
         }
-        let is_senior = arrival.sender.is_some_and(|sender| sender.age > now);
+        let is_senior = arrival.sender.age > now;
         let first_hand = FirstHand { source: arrival.origin.source, is_senior };
         let is_refused = self.roster.hear(own, Some(first_hand), now) == Heard::Refused;
         self.roster.entry(own.name).filter(|_| is_refused)
-    }
-
-    fn note_release(&mut self, address: SocketAddr, sender: Option<Sender>) {
-        if sender.is_some() {
-            self.old_peers.remove(&address);
-        } else if !self.old_peers.contains(&address) {
-            if self.old_peers.len() == MAX_OLD_PEERS {
-                self.old_peers.clear();
-            }
-            self.old_peers.insert(address);
-        }
     }
 
     fn sender(&self, now: Duration) -> Sender {

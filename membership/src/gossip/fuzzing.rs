@@ -46,7 +46,7 @@ fn filtered(address: SocketAddr, payload: &[u8]) {
     let claim = Claim::new("n", me, false, timing.silence());
     let mut filter = Filter::new("test", claim, Allegiance::new(Some(1)), Roster::new(&timing));
     let mut assembly = Assembly::new(Duration::ZERO);
-    assembly.add(Origin { address, source: address }, payload.to_vec(), now);
+    let _ = assembly.add(Origin { address, source: address }, payload.to_vec(), now);
     if let Some(arrival) = assembly.next(now) {
         filter.incoming(&arrival, now);
     }

@@ -5,9 +5,6 @@
 //! ```
 //!
 //! The entries of a part are of use without the other parts, so a lost datagram costs only its own heartbeats.
-//!
-//! Chitchat ignores what follows a message, so 0.1.2 reads a message of one part as it is. It also answers the first part of a
-//! longer SYN, and so shows its release. All later parts begin with an empty ACK, which is all that it reads of them.
 
 use super::message::{FRAME_BYTES, Kind, Message, NO_DELTA, take};
 use std::{
@@ -48,12 +45,20 @@ pub(super) struct Origin {
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) origin: Origin,
-    /// Release 0.1.2 says nothing of itself.
-    pub(super) sender: Option<Sender>,
+    pub(super) sender: Sender,
     serial: u16,
     count: u8,
     parts: BTreeMap<u8, Vec<u8>>,
     began: Duration,
+}
+
+/// Why a datagram is dropped.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum BadPart {
+    #[error("its sender runs 0.1.2 or older, which is too old: upgrade every node to 0.1.3 first")]
+    NoTrailer,
+    #[error("malformed part")]
+    Malformed,
 }
 
 /// Collects parts.
@@ -91,7 +96,7 @@ pub(super) fn split(message: &Message, sender: Sender, serial: u16) -> Vec<Vec<u
     (0..count).zip(parts).map(|(index, part)| with_trailer(part, sender, serial, [index, count])).collect()
 }
 
-/// What 0.1.2 reads of a later part.
+/// The empty ACK that each later part begins with. Release 0.1.3 drops a part without it.
 fn cover() -> Vec<u8> {
     Message { kind: Kind::Ack, entries: Vec::new(), rest: NO_DELTA }.encode()
 }
@@ -106,18 +111,8 @@ fn with_trailer(mut part: Vec<u8>, sender: Sender, serial: u16, [index, count]: 
 }
 
 impl Arrival {
-    /// What one datagram brings.
+    /// What one datagram with a trailer brings.
     fn of(origin: Origin, mut payload: Vec<u8>, began: Duration) -> Option<Self> {
-        if payload.last() != Some(&MARK) {
-            return Some(Self {
-                origin,
-                sender: None,
-                serial: 0,
-                count: 1,
-                parts: [(0, payload)].into(),
-                began,
-            });
-        }
         let trailer = payload.split_off(payload.len().checked_sub(TRAILER_BYTES)?);
         let trailer = &mut &trailer[..];
         let mut next = || take(trailer).map(u64::from_le_bytes);
@@ -127,7 +122,7 @@ impl Arrival {
             return None;
         }
         let part = if index == 0 { payload } else { payload.strip_prefix(&cover()[..])?.to_vec() };
-        Some(Self { origin, sender: Some(sender), serial, count, parts: [(index, part)].into(), began })
+        Some(Self { origin, sender, serial, count, parts: [(index, part)].into(), began })
     }
 
     pub(super) fn is_whole(&self) -> bool {
@@ -152,15 +147,18 @@ impl Assembly {
         Self { patience, pending: VecDeque::new() }
     }
 
-    /// Takes the payload of a datagram. Returns whether that is well-formed.
-    pub(super) fn add(&mut self, origin: Origin, payload: Vec<u8>, now: Duration) -> bool {
-        let Some(new) = Arrival::of(origin, payload, now) else { return false };
+    /// Takes the payload of a datagram.
+    pub(super) fn add(&mut self, origin: Origin, payload: Vec<u8>, now: Duration) -> Result<(), BadPart> {
+        if payload.last() != Some(&MARK) {
+            return Err(BadPart::NoTrailer);
+        }
+        let new = Arrival::of(origin, payload, now).ok_or(BadPart::Malformed)?;
         let key = |it: &Arrival| (it.origin, it.sender, it.serial, it.count);
         match self.pending.iter_mut().find(|pending| key(pending) == key(&new)) {
             Some(pending) => pending.parts.extend(new.parts),
             None => self.pending.push_back(new),
         }
-        true
+        Ok(())
     }
 
     /// The next message that is whole, or whose other parts are awaited no longer.

@@ -61,8 +61,8 @@ impl Wire {
         loop {
             let Some(arrival) = self.assembly.next(self.filter.began.elapsed()) else {
                 let (origin, payload) = self.socket.receive().await?;
-                if !self.assembly.add(origin, payload, self.filter.began.elapsed()) {
-                    self.undecodable(origin.address, &"malformed part");
+                if let Err(why) = self.assembly.add(origin, payload, self.filter.began.elapsed()) {
+                    self.undecodable(origin.address, &why);
                 }
                 continue;
             };

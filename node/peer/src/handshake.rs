@@ -16,15 +16,11 @@ use shoal_proto::wire::replica::v1::{Challenge, Hello};
 use std::fmt;
 
 /// The lowest peer protocol this node speaks.
-pub const PROTOCOL_LOWEST: u32 = 3;
+pub const PROTOCOL_LOWEST: u32 = 4;
 /// The highest peer protocol this node speaks.
 pub const PROTOCOL_HIGHEST: u32 = 5;
-/// The release that speaks both [`PROTOCOL_LOWEST`] and all protocols before it.
-const UPGRADE_THROUGH: &str = "0.1.1";
-/// The first protocol whose batches tell writes at ONE from others.
-pub(crate) const PROTOCOL_OF_LEVELS: u32 = 4;
-/// The first protocol with typed calls.
-pub(crate) const PROTOCOL_OF_CALLS: u32 = 4;
+/// The last release, which is the only one that shares a cluster with this one.
+const UPGRADE_THROUGH: &str = "0.1.3";
 /// The first protocol whose streams remember scripts, and whose edits in place have compact patches.
 pub(crate) const PROTOCOL_OF_SCRIPTS: u32 = 5;
 /// Bytes of a nonce.
@@ -252,7 +248,11 @@ impl Identity {
 
     /// The simulation holds nodes to the protocol of the last release.
     fn highest_protocol(&self) -> u32 {
-        if buggify("speaks protocol 3", self.node_id.as_str()) { 3 } else { PROTOCOL_HIGHEST }
+        if buggify("speaks the oldest protocol", self.node_id.as_str()) {
+            PROTOCOL_LOWEST
+        } else {
+            PROTOCOL_HIGHEST
+        }
     }
 
     fn proof(&self, side: Side, hello: &Hello, challenge: &Challenge) -> Vec<u8> {
@@ -376,10 +376,10 @@ mod tests {
         hello.protocol_lowest = PROTOCOL_HIGHEST + 1;
         hello.protocol_highest = PROTOCOL_HIGHEST + 2;
         assert!(matches!(b.challenge(&hello, 9, [2; NONCE_BYTES]), Err(HandshakeError::Protocol { .. })));
-        (hello.protocol_lowest, hello.protocol_highest) = (1, 2);
+        (hello.protocol_lowest, hello.protocol_highest) = (1, 3);
         assert_eq!(
             b.challenge(&hello, 9, [2; NONCE_BYTES]).unwrap_err().to_string(),
-            "node a speaks peer protocol 2, which is too old: upgrade every node to 0.1.1 first"
+            "node a speaks peer protocol 3, which is too old: upgrade every node to 0.1.3 first"
         );
     }
 

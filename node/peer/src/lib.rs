@@ -9,8 +9,7 @@
 //! - A [`Link`] carries operations to one peer, in the order in which it gets them. A [`Server`] gives them to a [`Handler`].
 //! - A plain read or write is a few bytes in a [`batch`], which all connections of a turn share. Every other operation is a
 //!   [`ReplicaRequest`] with its own callback.
-//! - A call is a typed request of [`message`], and [`round`] has the types of rounds of edits. `compat` translates both for a peer of
-//!   the last release.
+//! - A call is a typed request of [`message`], and [`round`] has the types of rounds of edits.
 //! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
 //!
@@ -18,7 +17,6 @@
 //! that writes acknowledged at ONE gather for up to 1 ms. A call needs no fence.
 
 pub mod batch;
-mod compat;
 mod counters;
 mod forwarded;
 mod handover;
@@ -26,6 +24,7 @@ pub mod handshake;
 mod inbound;
 pub mod limits;
 mod link;
+mod marks;
 pub mod message;
 mod request;
 pub mod round;
@@ -34,7 +33,6 @@ mod shares;
 mod stream;
 pub mod transfer;
 
-pub use compat::long_keys;
 pub use counters::{LinkCounters, LinkCounts};
 pub use forwarded::has_long_script;
 pub use handover::in_batches;
@@ -42,6 +40,7 @@ pub use inbound::InboundLinks;
 pub use link::{
     Awaited, Connect, ConnectError, Gathered, Landed, Link, LinkParts, PendingWrites, Resend, Resent, Ticket,
 };
+pub use marks::long_keys;
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};
 pub use shares::Spawn;

@@ -3,7 +3,6 @@
 use crate::{
     Done, InboundLinks, LinkCounters, Socket,
     batch::{AnswersMut, Ops, Source},
-    compat,
     forwarded::Scripts,
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
@@ -390,10 +389,7 @@ impl<H: Handler> Session<'_, H> {
         let received = Received { peer: &self.peer, timeout, at, id, later };
         let answer = match request {
             _ if is_late(at, timeout) => Some(ReplicaAnswer::Refused(Refusal::Late)),
-            Ok((_, ReplicaOp::Call(request))) => self.answer_call(Source::copy(&request), &received, called),
-            Ok((_, ReplicaOp::Perform(program, _))) if compat::is_question(&program) => {
-                self.answer_call(compat::from_question(&program), &received, compat::to_answer)
-            }
+            Ok((_, ReplicaOp::Call(request))) => self.answer_call(Source::copy(&request), &received),
             Ok((stamp, op)) => self.handler.answer(stamp.as_ref(), op, &received),
             Err(error) => Some(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string()))),
         };
@@ -401,22 +397,17 @@ impl<H: Handler> Session<'_, H> {
     }
 
     /// Answers as [`Handler::answer`] does. There is no `request` if this node does not understand it.
-    fn answer_call(
-        &self,
-        request: Option<Request>,
-        received: &Received<'_>,
-        to_answer: fn(Option<Reply>) -> ReplicaAnswer,
-    ) -> Option<ReplicaAnswer> {
+    fn answer_call(&self, request: Option<Request>, received: &Received<'_>) -> Option<ReplicaAnswer> {
         if buggify("forwarded operation lost", self.me) {
             return None;
         }
         match request.map_or(Served::Now(None), |request| self.handler.answer_call(&self.peer, request)) {
-            Served::Now(reply) => Some(to_answer(reply)),
+            Served::Now(reply) => Some(called(reply)),
             Served::Later(reply) => {
                 let Some(done) = received.answer_later() else {
                     return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
                 };
-                tokio::spawn(async move { done.call(Ok(to_answer(Some(reply.await)))) });
+                tokio::spawn(async move { done.call(Ok(called(Some(reply.await)))) });
                 None
             }
         }

@@ -157,10 +157,7 @@ mod tests {
         assert!(cores(4, drop).split(&batch(200, Action::Read)).is_none());
         assert!(
             cores(4, drop)
-                .split(&batch(
-                    500,
-                    Action::Round(Phase::Guess, crate::batch::Packet { bytes: &[], has_marks: false })
-                ))
+                .split(&batch(500, Action::Round(Phase::Guess, crate::batch::Packet { bytes: &[] })))
                 .is_none()
         );
         assert!(cores(1, drop).split(&batch(500, Action::Read)).is_none());

@@ -207,11 +207,7 @@ impl Failover {
 
     /// Notes a reply. Returns whether it may change the roster.
     fn hear(&self, node: &NodeId, reply: Result<Standing, PeerError>) -> bool {
-        let standing = match reply {
-            Ok(standing) => standing,
-            Err(PeerError::UnknownCall) => gossiped(&self.cluster.glance(), node),
-            Err(PeerError::NoReply) => return false,
-        };
+        let Ok(standing) = reply else { return false };
         self.heard.lock().get_mut(node).is_some_and(|heard| {
             let is_news = heard.unanswered >= SILENT || heard.standing != standing;
             *heard = Heard { unanswered: 0, standing };

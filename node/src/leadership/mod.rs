@@ -202,11 +202,7 @@ impl Leadership {
             Event::Extended(Ok(false)) => return self.review_within(Duration::ZERO),
             Event::Extended(_) => return,
             Event::Answered(node, call, lease, Ok(grants)) => self.count(&view, &node, &call, &lease, grants),
-            // An older release would neither store the edits nor wait for the lease.
-            Event::Answered(node, call, lease, Err(PeerError::UnknownCall)) => {
-                self.count(&view, &node, &call, &lease, vec![Grant::Outbid; call.claims.len()])
-            }
-            Event::Answered(.., Err(PeerError::NoReply)) => self.review_within(YIELD),
+            Event::Answered(.., Err(_)) => self.review_within(YIELD),
             Event::Compared { vnode, claim, is_complete } => {
                 self.comparisons -= 1;
                 self.begin_term(&view, vnode, claim, is_complete);

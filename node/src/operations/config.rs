@@ -11,11 +11,9 @@ use crate::{
     runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
-use futures::future::join_all;
-use shoal_peer::message::{Lead, PeerError};
 use shoal_proto::types::{
     COMPRESSION_OF_NAMESPACE, ClusterConfig, EditLevelsOf, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES,
-    NamespaceLevels, Quota, RingRecord, Settings, Tag, UnixMillis,
+    NamespaceLevels, Quota, RingRecord, Settings,
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -61,10 +59,6 @@ impl ConfigEditor {
     ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
         let (deadline, view) = (Instant::now() + patience(options), self.agreement.cluster.view());
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        if matches!(change, ConfigChange::Setting(name, Some(_)) if EditLevelsOf::of_setting(name).is_some())
-        {
-            self.check_releases(options).await?;
-        }
         let is_of_memory = matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name));
         let (change, replicas) = (change.clone(), record.table().replicas());
         let changed = move |settings: &Settings| change.checked(settings, replicas);
@@ -72,30 +66,6 @@ impl ConfigEditor {
             self.check_room(record.settings(), &changed(record.settings())?, options).await?;
         }
         self.agreement.share_election(record, changed, deadline).await
-    }
-
-    /// Fails if a member or a gateway does not know the levels of edits and misses. One that is down holds nothing up: if it returns
-    /// with an older release, it grants no lease.
-    async fn check_releases(&self, options: &RequestOptions) -> Result<(), CoordinatorError> {
-        let (view, nothing) = (
-            self.agreement.cluster.view(),
-            Lead { claims: Vec::new(), asked: Tag::FIRST, until: UnixMillis(0) },
-        );
-        let living = view.nodes().values().filter(|node| node.live).map(|node| &node.node_id);
-        let nodes =
-            std::collections::BTreeSet::from_iter(view.members().iter().map(|it| &it.node_id).chain(living));
-        let asked = nodes
-            .iter()
-            .map(|node| self.agreement.replicas.ask(node, nothing.clone(), patience(options) / 4));
-        for (node, reply) in nodes.iter().zip(join_all(Vec::from_iter(asked)).await) {
-            if reply == Err(PeerError::UnknownCall) {
-                let need = "the levels of edits and misses need release 0.1.3 on every member and gateway";
-                return Err(CoordinatorError::Invalid(format!(
-                    "nothing was changed: {need}, and {node} runs an older one"
-                )));
-            }
-        }
-        Ok(())
     }
 
     /// Fails if the spared keys of a living member would not fit under the `next` settings.
@@ -109,7 +79,6 @@ impl ConfigEditor {
             return Ok(());
         }
         for (node, room) in self.agreement.replicas.rooms([], patience(options) / 4).await {
-            let Some(room) = room else { continue };
             let [now, then] = [settings, next].map(|it| room.own.under(&it.config().settings));
             let refused = |why| CoordinatorError::Invalid(format!("nothing was changed: {node} {why}"));
             now.check(then, &room.footprint).map_err(refused)?;

@@ -248,7 +248,7 @@ impl Members {
                 Err(it @ (Obstacle::OutOfReach(_) | Obstacle::Dead(_))) => {
                     (limit / 2, CoordinatorError::Invalid(it.to_string()))
                 }
-                Err(it @ (Obstacle::NoRoom(_) | Obstacle::OldRelease(_))) => {
+                Err(it @ Obstacle::NoRoom(_)) => {
                     return Err(CoordinatorError::Invalid(format!("nothing was changed: {it}")));
                 }
                 Err(it) => return Err(CoordinatorError::Invalid(it.to_string())),

@@ -14,7 +14,7 @@ use shoal_membership::{
         recovery::{Recovery, Survivors, recover},
     },
 };
-use shoal_peer::message::{ListReadyVnodes, PeerError};
+use shoal_peer::message::ListReadyVnodes;
 use shoal_proto::types::{Database, NodeId, ReplicaAnswer, ReplicaOp, RingRecord};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -41,7 +41,7 @@ impl Operations {
     /// Tells what a recovery would do. With the `confirmation` of that plan, it does it.
     ///
     /// # Errors
-    /// While a majority answers, when a survivor runs an older release, and when the plan has changed.
+    /// While a majority answers, and when the plan has changed.
     #[doc(hidden)]
     pub async fn recover(&self, confirmation: Option<&str>) -> Result<RecoveryPlan, CoordinatorError> {
         let (replicas, invalid) = (&self.replicas, CoordinatorError::Invalid);
@@ -102,14 +102,8 @@ async fn survivors(
         members.iter().map(|member| replicas.ask(&view.member(*member).node_id, ListReadyVnodes, ANSWER));
     let held = members.iter().zip(join_all(asked).await).map(|(member, held)| {
         let node = &view.member(*member).node_id;
-        held.map(|held| (*member, BTreeSet::from_iter(held))).map_err(|error| {
-            CoordinatorError::Invalid(match error {
-                PeerError::UnknownCall => {
-                    format!("{node} runs an older release: upgrade it through a snapshot first")
-                }
-                _ => format!("{node} has stopped answering: try again"),
-            })
-        })
+        held.map(|held| (*member, BTreeSet::from_iter(held)))
+            .map_err(|_| CoordinatorError::Invalid(format!("{node} has stopped answering: try again")))
     });
     held.collect()
 }

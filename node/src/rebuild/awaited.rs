@@ -36,8 +36,7 @@ impl Awaited {
         rooms.remove(replicas.local.cluster.view().me());
         self.asked = Some(Instant::now());
         for vnode in open {
-            let sizes =
-                rooms.values().flatten().filter_map(|it| it.footprint.vnodes.get(usize::from(vnode.0)));
+            let sizes = rooms.values().filter_map(|it| it.footprint.vnodes.get(usize::from(vnode.0)));
             self.vnodes.get_mut().entry(*vnode).or_default().held = sizes.copied().max().unwrap_or(0);
         }
         self.tell(&replicas.local);

@@ -4,7 +4,7 @@
 //! and fetches those that it lacks. The list begins above `confirmed` unless the copy has gaps.
 //!
 //! Sources take turns at being the first. The first is *whole* if it has never evicted, lacked room or lost memory, and has no
-//! regions. Then a list also has the tombstones of values that have expired since. If it has gaps, or speaks protocol 3, a list
+//! regions. Then a list also has the tombstones of values that have expired since. If it has gaps, a list
 //! has everything. A node inherits the gaps unless it has compared all co-owners.
 
 use super::{
@@ -147,8 +147,7 @@ impl Copying<'_> {
         let (local, mut after) = (&replicas.local, None);
         loop {
             let admitted = window.admit(&replicas.peers, &source.node).await;
-            let Changes { mut listed, next } =
-                self.sources.changes(source, vnode, (above, after), base != Base::Voting).await?;
+            let Changes { mut listed, next } = self.sources.changes(source, vnode, (above, after)).await?;
             window.count(listed.len() * LISTED_BYTES);
             // A value is kept even if another owner has evicted it.
             let (wants_evicted, now) = (base == Base::WithGaps || local.store.can_fill_up(), local.now());

@@ -1,9 +1,9 @@
-//! The questions of a rebuild to its sources, in the form that each of them knows.
+//! The questions of a rebuild to its sources.
 
 use super::{ANSWER, CoOwner};
 use crate::{
     limits,
-    replica::{Done, Nearby, Need, ReplicaError, ReplicaRequest, ReplicaResult, Replicas, walks},
+    replica::{Done, Nearby, Need, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
 use shoal_peer::message::{Call, Changes, Entries, GetEntries, ListChanges, PeerError, Walk};
 use shoal_proto::types::{
@@ -43,14 +43,7 @@ pub(super) struct Sources<'a>(pub(super) &'a Replicas);
 impl Sources<'_> {
     pub(super) async fn entries(self, source: &Source, vnode: Vnode, after: Option<u64>) -> Option<Entries> {
         let walk = self.walk(source, vnode, after);
-        let mut page = match self.call(source, GetEntries { walk }).await {
-            Err(PeerError::UnknownCall) => {
-                let op = walks::pull(self.0.local.cluster.view().me().clone(), walk);
-                // Protocol 3 does not tell what a source has evicted.
-                walks::entries_of(self.ask(source, None, op).await?, false)?
-            }
-            reply => reply.ok()??,
-        };
+        let mut page = self.call(source, GetEntries { walk }).await.ok()??;
         self.fill(source, &mut page.entries).await?;
         Some(page)
     }
@@ -76,21 +69,14 @@ impl Sources<'_> {
         Some(page)
     }
 
-    /// The versions `above` a change tag. If it `needs_expired`, also the tombstones of older values that have expired since.
+    /// The versions `above` a change tag, and the tombstones of older values that have expired since.
     pub(super) async fn changes(
         self,
         source: &Source,
         vnode: Vnode,
         (above, after): (Option<Tag>, Option<u64>),
-        needs_expired: bool,
     ) -> Option<Changes> {
-        match self.call(source, ListChanges { walk: self.walk(source, vnode, after), above }).await {
-            // Protocol 3 lists by change tags alone.
-            Err(PeerError::UnknownCall) => {
-                self.list(source, ReplicaOp::List, vnode, (above.filter(|_| !needs_expired), after)).await
-            }
-            reply => reply.ok()?,
-        }
+        self.call(source, ListChanges { walk: self.walk(source, vnode, after), above }).await.ok()?
     }
 
     pub(super) async fn eviction_records(
@@ -99,7 +85,11 @@ impl Sources<'_> {
         vnode: Vnode,
         after: Option<u64>,
     ) -> Option<Changes> {
-        self.list(source, ReplicaOp::ListEvictionRecords, vnode, (None, after)).await
+        let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::LISTED_KEYS as u32);
+        let op = ReplicaOp::ListEvictionRecords(Listing { vnode, above: None, through, after, limit });
+        let answer = self.ask_fenced(source, vnode, op).await?;
+        let ReplicaAnswer::Listed { page, more } = answer else { return None };
+        Some(Changes { next: page.last().filter(|_| more).map(|listed| listed.hash), listed: page })
     }
 
     /// The entries that the source holds of the first so many that are `wanted`.
@@ -124,20 +114,6 @@ impl Sources<'_> {
         let answer = self.ask_fenced(source, vnode, ReplicaOp::Prepare(inquiry.into()));
         let ReplicaAnswer::Promise(told) = answer.await? else { return None };
         Some(told)
-    }
-
-    async fn list(
-        self,
-        source: &Source,
-        op: fn(Listing) -> ReplicaOp,
-        vnode: Vnode,
-        (above, after): (Option<Tag>, Option<u64>),
-    ) -> Option<Changes> {
-        let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::LISTED_KEYS as u32);
-        let op = op(Listing { vnode, above, through, after, limit });
-        let answer = self.ask_fenced(source, vnode, op).await?;
-        let ReplicaAnswer::Listed { page, more } = answer else { return None };
-        Some(Changes { next: page.last().filter(|_| more).map(|listed| listed.hash), listed: page })
     }
 
     /// Fetches the long collections that `entries` refer to.

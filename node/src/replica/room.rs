@@ -3,7 +3,7 @@
 use super::{LocalReplica, Replicas, absentees::Absentees, starts::Starts};
 use crate::{runtime_config::MemorySettings, store::Footprint};
 use futures::future::join_all;
-use shoal_peer::message::{Capacity, GetCapacity, GetProgress, PeerError, Progress};
+use shoal_peer::message::{Capacity, GetCapacity, GetProgress, Progress};
 use shoal_proto::types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -77,29 +77,26 @@ impl LocalReplica {
 }
 
 impl Replicas {
-    /// The rooms of the living members, and of a `newcomer`. A silent node is left out, and an older release has `None`.
+    /// The rooms of the living members, and of a `newcomer`. A silent node is left out.
     pub(crate) async fn rooms(
         &self,
         newcomers: impl IntoIterator<Item = &NodeId>,
         timeout: Duration,
-    ) -> BTreeMap<NodeId, Option<Room>> {
+    ) -> BTreeMap<NodeId, Room> {
         let view = self.local.cluster.view();
         let living = (0..view.members().len() as u16).filter(|member| self.lives(&view, *member));
         let nodes = BTreeSet::from_iter(
             living.map(|member| view.member(member).node_id.clone()).chain(newcomers.into_iter().cloned()),
         );
-        let ask = async |node: NodeId| match self.ask(&node, GetCapacity, timeout).await {
-            Err(PeerError::NoReply) => None,
-            reply => Some((node, reply.ok().map(Room::from))),
+        let ask = async |node: NodeId| {
+            let capacity = self.ask(&node, GetCapacity, timeout).await.ok()?;
+            Some((node, Room::from(capacity)))
         };
         join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
-    /// `None` if `node` is silent. An older release never catches up, so nobody waits for that.
+    /// `None` if `node` is silent.
     pub(crate) async fn progress(&self, node: &NodeId, timeout: Duration) -> Option<Progress> {
-        match self.ask(node, GetProgress, timeout).await {
-            Err(PeerError::UnknownCall) => Some(Progress { caught_up: u64::MAX, ..Progress::default() }),
-            reply => reply.ok(),
-        }
+        self.ask(node, GetProgress, timeout).await.ok()
     }
 }

@@ -83,7 +83,6 @@ impl<'a> Healer<'a> {
             return;
         }
         let next = match plan(before, &wishes, &situation) {
-            Ok(Some(_)) if wishes.rebalances && situation.rooms.values().any(Option::is_none) => return,
             Ok(Some(next)) => next,
             Ok(None) | Err(Obstacle::Change(ChangeError::UnderWay)) => return,
             Err(Obstacle::OutOfReach(wait)) => return self.ask_operator(&wait),

@@ -21,7 +21,7 @@
 use super::{RingLedger, ask_voters};
 use crate::{mutant, replica::Replicas};
 use shoal_membership::{Deadline, hooks::sometimes};
-use shoal_peer::message::{PeerError, RenewLease, RevokeLeases};
+use shoal_peer::message::{RenewLease, RevokeLeases};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::sleep;
@@ -73,7 +73,7 @@ pub(super) async fn revoke(
     let call = RevokeLeases { members, window };
     let replies = ask_voters(replicas, record, call, TIMEOUT).await;
     let agreeing = replies.iter().filter(|reply| **reply == Ok(true)).count();
-    2 * agreeing > replies.len() && !replies.contains(&Err(PeerError::UnknownCall))
+    2 * agreeing > replies.len()
 }
 
 fn log(has_lapsed: bool) {
@@ -99,10 +99,6 @@ async fn renew(replicas: &Replicas, record: &RingRecord, length: Duration) -> bo
     let call = RenewLease { node: replicas.local.cluster.view().me().clone(), length };
     let replies = ask_voters(replicas, record, call, TIMEOUT).await;
     let known = replicas.local.ring.record().map_or(0, |record| record.epoch());
-    let agreeing = replies.iter().filter(|reply| match reply {
-        Ok(epoch) => epoch.is_some_and(|epoch| epoch <= known),
-        // The last release cuts off nobody.
-        Err(error) => *error == PeerError::UnknownCall,
-    });
+    let agreeing = replies.iter().filter(|reply| matches!(reply, Ok(Some(epoch)) if *epoch <= known));
     2 * agreeing.count() >= replies.len()
 }

@@ -33,8 +33,8 @@ pub(crate) struct Wishes {
 pub(crate) struct Situation {
     pub(crate) living: BTreeSet<NodeId>,
     pub(crate) ready: BTreeSet<NodeId>,
-    /// Of those that have answered; `None` for the last release.
-    pub(crate) rooms: BTreeMap<NodeId, Option<Room>>,
+    /// Of those that have answered.
+    pub(crate) rooms: BTreeMap<NodeId, Room>,
     /// The copies that keys get once there are as many members.
     pub(crate) replicas: usize,
 }
@@ -54,8 +54,6 @@ pub(crate) enum Obstacle {
     Dead(NodeId),
     #[error("there are too few vnodes to give {0} a share")]
     NoShare(NodeId),
-    #[error("{0} runs an older release, which may lose writes when keys get fewer owners: upgrade it first")]
-    OldRelease(NodeId),
     #[error(transparent)]
     NoRoom(#[from] NoRoom),
 }
@@ -159,10 +157,7 @@ pub(crate) fn check(record: &RingRecord, next: &RingRecord, situation: &Situatio
             _ => {}
         }
     }
-    match situation.rooms.iter().find(|(_, room)| room.is_none()) {
-        Some((node, _)) if !super::stayers(next).is_empty() => Err(Obstacle::OldRelease(node.clone())),
-        _ => Ok(check_room(record, next, &situation.rooms)?),
-    }
+    Ok(check_room(record, next, &situation.rooms)?)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::{
 use crate::replica::Replicas;
 use futures::future::join_all;
 use shoal_membership::{ClusterView, NodeInfo, Wish};
-use shoal_peer::message::{Absent, GetAbsent, PeerError, Ping};
+use shoal_peer::message::{GetAbsent, Ping};
 use shoal_proto::types::{Member, NodeId, RingRecord, WriterId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,15 +48,11 @@ impl Planner {
         Situation { living, ready, rooms, replicas: self.copies }
     }
 
-    /// This node's wish, those that others gossip, and what follows from absences. Beside the last release, each node that joins or
-    /// leaves has a change of its own, and nobody is replaced.
+    /// This node's wish, those that others gossip, and what follows from absences.
     pub(crate) async fn wishes(&self, own: Option<Wish>) -> Wishes {
         let (view, me) = (self.replicas.local.cluster.view(), self.replicas.local.cluster.me());
         let Some(record) = view.record() else { return Wishes::default() };
-        let (others, absent) = match self.absent(record).await {
-            Some(absent) => (self.wishes_of_others(&view).await, absent),
-            None => (Vec::new(), self.dead_by_gossip(&view)),
-        };
+        let (absent, others) = (self.absent(record).await, self.wishes_of_others(&view).await);
         let own = own.map(|wish| (member(me), wish));
         healing::gather(record, own.as_ref(), &others, &absent)
     }
@@ -66,19 +62,11 @@ impl Planner {
         living.map(|member| view.member(member).node_id.clone()).collect()
     }
 
-    /// What a majority of the voters says; `None` if one of them runs the last release.
-    async fn absent(&self, record: &RingRecord) -> Option<Verdicts> {
+    /// What a majority of the voters says.
+    async fn absent(&self, record: &RingRecord) -> Verdicts {
         let replies = ask_voters(&self.replicas, record, GetAbsent, TIMEOUT).await;
-        let (voters, is_mixed) = (replies.len(), replies.contains(&Err(PeerError::UnknownCall)));
-        (!is_mixed).then(|| healing::agreed(replies.into_iter().flatten().map(Verdicts::from_iter), voters))
-    }
-
-    fn dead_by_gossip(&self, view: &ClusterView) -> Verdicts {
-        let absent = self.replicas.local.vnodes.standing.lock().absentees.verdicts.clone();
-        let is_dead = |(node, verdict): &(NodeId, Absent)| {
-            *verdict >= Absent::Removable && view.nodes().get(node).is_none_or(|it| !it.live)
-        };
-        absent.into_iter().filter(is_dead).map(|(node, _)| (node, Absent::Removable)).collect()
+        let voters = replies.len();
+        healing::agreed(replies.into_iter().flatten().map(Verdicts::from_iter), voters)
     }
 
     /// Only those of nodes that answer: one that gossips and takes no connections would hold up the change of all.

@@ -27,15 +27,15 @@ fn listed(missing: &[(NodeId, u64)]) -> String {
 pub(super) fn check_room(
     record: &RingRecord,
     begun: &RingRecord,
-    rooms: &BTreeMap<NodeId, Option<Room>>,
+    rooms: &BTreeMap<NodeId, Room>,
 ) -> Result<(), NoRoom> {
     let table = begun.handover().map_or(begun.table(), |handover| &handover.table);
-    let known = || rooms.values().flatten().map(|room| &room.footprint);
+    let known = || rooms.values().map(|room| &room.footprint);
     let size = |vnode: usize| known().filter_map(|it| it.vnodes.get(vnode).copied()).max().unwrap_or(0);
     let sizes = Vec::from_iter((0..begun.table().vnodes().into()).map(size));
     let stayers = stayers(begun);
     let missing = begun.members().iter().zip(0..).filter_map(|(member, index)| {
-        let Room { footprint, lacked, .. } = rooms.get(&member.node_id)?.as_ref()?;
+        let Room { footprint, lacked, .. } = rooms.get(&member.node_id)?;
         let before = record.index_of(&member.node_id);
         let Share { kept, gained, given } = Share::of((before, record.table()), (index, table), &sizes);
         // An owner that stays gains no vnode, but has to copy the keys that it has missed.
@@ -106,8 +106,8 @@ mod tests {
         let limit = 1000 * vnodes.len() as u64;
         let room = Room { footprint: Footprint { limit, vnodes, ..Footprint::default() }, ..Room::default() };
         let mut rooms =
-            BTreeMap::from_iter(begun.members().iter().map(|it| (it.node_id.clone(), Some(room.clone()))));
-        rooms.insert(begun.members()[0].node_id.clone(), Some(first(room)));
+            BTreeMap::from_iter(begun.members().iter().map(|it| (it.node_id.clone(), room.clone())));
+        rooms.insert(begun.members()[0].node_id.clone(), first(room));
         check_room(&record, &begun, &rooms)
     }
 

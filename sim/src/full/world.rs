@@ -277,12 +277,8 @@ impl World {
             }
             self.recover().await?;
         }
-        // The last release neither tells nor asks how much room there is.
-        if self.plan.options.old_nodes.is_empty() {
-            let what = format!("a change to {replicas} copies was begun {CHANGES} times, and never refused");
-            return Err(Violation::new("recovery", what));
-        }
-        Ok(())
+        let what = format!("a change to {replicas} copies was begun {CHANGES} times, and never refused");
+        Err(Violation::new("recovery", what))
     }
 
     /// Asks one node after the other for a change. Returns whether one has begun it.

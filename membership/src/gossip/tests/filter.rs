@@ -7,7 +7,7 @@ use crate::{
         claim::Claim,
         filter::{Filter, Verdict},
         message::{self, Entry, Kind, Message, NO_DELTA, Start},
-        parts::{self, Assembly, Origin, PART_BYTES, Sender},
+        parts::{self, Assembly, BadPart, Origin, PART_BYTES, Sender},
         roster::Roster,
     },
 };
@@ -67,7 +67,7 @@ impl Node {
 
     fn receives(&mut self, origin: Origin, payload: Vec<u8>) -> Verdict {
         let mut assembly = Assembly::new(Duration::ZERO);
-        assert!(assembly.add(origin, payload, self.now));
+        assembly.add(origin, payload, self.now).unwrap();
         self.filter.incoming(&assembly.next(self.now).unwrap(), self.now)
     }
 
@@ -83,12 +83,6 @@ impl Node {
 
     fn hears(&mut self, age: Duration, entries: &[Entry]) -> Verdict {
         self.hears_from(OURS, age, Kind::SynAck, entries)
-    }
-
-    fn hears_old_release(&mut self, entries: &[Entry]) -> Verdict {
-        let address = entries[0].start.address;
-        let message = Message { kind: Kind::SynAck, entries: entries.to_vec(), rest: NO_DELTA };
-        self.receives(Origin { address, source: address }, message.encode())
     }
 
     fn counts(&self, name: &str) -> Option<u64> {
@@ -114,7 +108,7 @@ fn a_later_start_counts_at_once_at_the_same_address_and_elsewhere_after_a_silenc
         node.now += SECOND;
         node.hears(JUNIOR, &[entry("a", 2, 2, beat)]);
         node.hears(JUNIOR, &[entry("a", 3, 3, beat)]);
-        node.hears_old_release(&[entry("b", 1, 4, beat), entry("a", 3, 3, beat)]);
+        node.hears(SENIOR, &[entry("b", 1, 4, beat), entry("a", 3, 3, beat)]);
         assert_eq!(node.counts("a"), Some(2));
     }
     node.now += 2 * SECOND;
@@ -173,7 +167,6 @@ fn nobody_that_started_later_ends_a_process() {
         for (beat, number) in (1..30).zip([4, 5, 6].into_iter().cycle()) {
             node.now += SECOND;
             node.hears(JUNIOR, &[entry("me", number, 7, beat)]);
-            node.hears_old_release(&[entry("me", number, 7, beat)]);
             let fellow_copy = [entry("b", 2, 8, beat), entry("me", number, 7, beat)];
             assert_eq!(node.hears(JUNIOR, &fellow_copy), Verdict::Ignore);
         }
@@ -189,7 +182,6 @@ fn an_accepted_process_yields_only_to_the_answer_that_a_later_start_has_replaced
         node.now += SECOND;
         node.hears(SENIOR, &[entry("a", 1, 2, beat), entry("me", 4, 7, beat)]);
         node.hears_from(OURS, SENIOR, Kind::Syn, &[entry("b", 1, 3, beat), entry("me", 6, 7, beat)]);
-        node.hears_old_release(&[entry("c", 1, 4, beat), me(), entry("me", 6, 7, beat)]);
     }
     assert_eq!(node.rival(), None);
     node.hears(SENIOR, &[entry("a", 1, 2, 10), entry("me", 6, 7, 10)]);
@@ -198,13 +190,12 @@ fn an_accepted_process_yields_only_to_the_answer_that_a_later_start_has_replaced
 
 #[test]
 fn a_member_that_has_moved_names_itself_only_when_its_last_start_is_dead() {
-    for (is_old_release, last_beat) in [(false, 2), (false, 99), (true, 2), (true, 99)] {
+    for last_beat in [2, 99] {
         let mut node = Node::new(Some(OURS), true);
         assert_eq!(node.tells(2, &[]), []);
         for beat in 1..8 {
             let digest = [entry("a", 1, 2, beat), entry("me", 4, 7, beat.min(last_beat))];
-            let _ =
-                if is_old_release { node.hears_old_release(&digest) } else { node.hears(SENIOR, &digest) };
+            node.hears(SENIOR, &digest);
             node.now += SECOND / 2;
         }
         let lives = last_beat > 8;
@@ -239,18 +230,18 @@ fn a_node_without_a_record_goes_by_the_cluster_of_its_seeds() {
 fn chitchat_gets_no_more_starts_than_its_digest_holds() {
     let (mut node, names) = (Node::member(), Vec::from_iter((0..1_000).map(|it| format!("{it:064}"))));
     let entries = Vec::from_iter(names.iter().zip(2..).map(|(name, host)| entry(name, 1, host, 1)));
-    let Verdict::Pass(passed) = node.hears_old_release(&entries) else { panic!() };
+    let Verdict::Pass(passed) = node.hears(SENIOR, &entries) else { panic!() };
     assert!(passed.is_cut && (59_000..=60_000).contains(&passed.message.len()));
 }
 
 #[test]
-fn a_peer_of_the_last_release_gets_whole_messages_until_it_is_upgraded() {
-    let (mut node, names) = (Node::member(), Vec::from_iter((0..50).map(|it| format!("node-{it}"))));
-    let entries = Vec::from_iter(names.iter().zip(2..).map(|(name, host)| entry(name, 1, host, 1)));
-    node.hears_old_release(&entries);
-    assert_eq!(node.tells(2, &entries).len(), 51);
-    node.hears(JUNIOR, &[entry("node-0", 2, 2, 1)]);
-    assert!(node.tells(2, &entries).len() < 30);
+fn a_message_without_a_trailer_is_refused_as_too_old() {
+    let syn =
+        Message { kind: Kind::Syn, entries: vec![entry("a", 1, 2, 1)], rest: &message::rest_of_syn("c") };
+    let (mut assembly, origin) =
+        (Assembly::new(Duration::ZERO), Origin { address: address(2), source: address(2) });
+    assert_eq!(assembly.add(origin, syn.encode(), SECOND), Err(BadPart::NoTrailer));
+    assert!(assembly.next(SECOND).is_none());
 }
 
 #[test]
@@ -294,9 +285,9 @@ proptest! {
         for part in parts {
             prop_assert!(part.len() <= PART_BYTES && assembly.next(Duration::ZERO).is_none());
             let origin = Origin { address: address(2), source: address(2) };
-            prop_assert!(assembly.add(origin, part, Duration::ZERO));
+            prop_assert!(assembly.add(origin, part, Duration::ZERO).is_ok());
         }
         let (arrival, mut joined) = (assembly.next(Duration::ZERO).unwrap(), Vec::new());
-        prop_assert_eq!((arrival.sender, arrival.message(&mut joined)), (Some(sender), Some(message)));
+        prop_assert_eq!((arrival.sender, arrival.message(&mut joined)), (sender, Some(message)));
     }
 }

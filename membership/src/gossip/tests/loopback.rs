@@ -219,7 +219,7 @@ async fn clusters_that_were_founded_apart_ignore_each_other() {
     assert!(theirs.iter().all(|node| node.cluster.view().nodes().len() == 1));
 }
 
-/// Its SYNs are those of 0.1.2, and would take 105 KB of a digest that kept every start.
+/// Its SYNs would take 105 KB of a digest that kept every start.
 #[tokio::test]
 async fn a_thousand_starts_of_a_node_do_not_fail_chitchat() {
     let (launcher, agent) =
@@ -235,7 +235,8 @@ async fn a_thousand_starts_of_a_node_do_not_fail_chitchat() {
             let entry =
                 Entry { heartbeat: 1, version: 0, ..Entry::mention(&name, Start { number, address }) };
             let syn = Message { kind: Kind::Syn, entries: vec![entry], rest: &rest };
-            socket.send(launcher.introduction.advertise, &syn.encode()).await;
+            let sender = parts::Sender { cluster_id: 0, number, age: Duration::ZERO };
+            socket.send(launcher.introduction.advertise, &parts::whole(&syn, sender)).await;
             loop {
                 let (_, answer) = socket.receive().await.unwrap();
                 assert!(answer.len() < parts::PART_BYTES, "{} bytes after {number} starts", answer.len());

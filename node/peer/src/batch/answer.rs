@@ -10,14 +10,13 @@ const ABSTAINS: u8 = 1;
 const NOTHING: u8 = 2;
 const HELD: u8 = 3;
 const WRITTEN: u8 = 4;
-const MARKED_PROMISE: u8 = 5;
 const ACCEPTED: u8 = 6;
 const REFUSED: u8 = 7;
-// Since protocol 4. An older coordinator takes them for `APART`.
 const HELD_COLLECTION: u8 = 8;
 const PROMISE: u8 = 9;
 const EACH: u8 = 10;
 const EDITED: u8 = 11;
+// A coordinator of 0.1.3 takes it for `APART`.
 const LARGE: u8 = 12;
 
 /// The answer to one [`Op`](super::Op).
@@ -111,9 +110,7 @@ impl<'a> Answer<'a> {
                 let superseded_by = if bytes.0.is_empty() { None } else { Some(read_version(&mut bytes)?) };
                 Self::Written(WriteAnswer { superseded_by, was_live })
             }
-            kind @ (PROMISE | MARKED_PROMISE) => {
-                Self::Promised(Packet { bytes: bytes.0, has_marks: kind == MARKED_PROMISE })
-            }
+            PROMISE => Self::Promised(Packet { bytes: bytes.0 }),
             ACCEPTED => Self::Accepted,
             REFUSED => Self::Refused,
             EACH => Self::Each(bytes.0),
@@ -146,7 +143,7 @@ impl AnswersMut {
                 superseded_by.iter().for_each(|version| write_version(version, bytes));
             }
             Answer::Promised(promise) => {
-                bytes.push(if promise.has_marks { MARKED_PROMISE } else { PROMISE });
+                bytes.push(PROMISE);
                 bytes.extend_from_slice(promise.bytes);
             }
             Answer::Accepted => bytes.push(ACCEPTED),

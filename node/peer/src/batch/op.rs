@@ -12,10 +12,6 @@ use std::sync::Arc;
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
 const WRITE: u8 = 3;
-const MARKED_PREPARE: u8 = 4;
-const MARKED_ACCEPT: u8 = 5;
-const MARKED_GUESS: u8 = 6;
-// Since protocol 4.
 const WRITE_ABOVE_ONE: u8 = 7;
 const DELETE: u8 = 8;
 const TOUCH: u8 = 9;
@@ -25,7 +21,6 @@ const QUERY_WITH_HASH: u8 = 12;
 const PREPARE: u8 = 13;
 const ACCEPT: u8 = 14;
 const GUESS: u8 = 15;
-// Since release 0.1.3. An older owner answers `Apart`.
 const EDIT: u8 = 16;
 const REPLICATE: u8 = 17;
 
@@ -146,10 +141,7 @@ impl<'a> Op<'a> {
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         let (kind, vnode, fence) = (bytes.byte()?, bytes.array().map(u16::from_le_bytes)?, bytes.number()?);
         let key = bytes.counted().filter(|key| key.len() <= MAX_KEY_BYTES)?;
-        let packet = Packet {
-            bytes: bytes.0,
-            has_marks: matches!(kind, MARKED_PREPARE | MARKED_ACCEPT | MARKED_GUESS),
-        };
+        let packet = Packet { bytes: bytes.0 };
         let action = match kind {
             READ => Action::Read,
             READ_VERSION | READ_RANK => Action::ReadVersion { with_hash: kind == READ_VERSION },
@@ -170,9 +162,9 @@ impl<'a> Op<'a> {
                 value: bytes.0,
                 is_above_one: kind == WRITE_ABOVE_ONE,
             },
-            PREPARE | MARKED_PREPARE => Action::Round(Phase::Prepare, packet),
-            ACCEPT | MARKED_ACCEPT => Action::Round(Phase::Accept, packet),
-            GUESS | MARKED_GUESS => Action::Round(Phase::Guess, packet),
+            PREPARE => Action::Round(Phase::Prepare, packet),
+            ACCEPT => Action::Round(Phase::Accept, packet),
+            GUESS => Action::Round(Phase::Guess, packet),
             _ => return None,
         };
         Some(Self { vnode: Vnode(vnode), fence, key, action })
@@ -205,9 +197,6 @@ impl OpsMut {
                 Action::Replicate(_) => REPLICATE,
                 Action::Write { is_above_one: false, .. } => WRITE,
                 Action::Write { .. } => WRITE_ABOVE_ONE,
-                Action::Round(Phase::Prepare, Packet { has_marks: true, .. }) => MARKED_PREPARE,
-                Action::Round(Phase::Accept, Packet { has_marks: true, .. }) => MARKED_ACCEPT,
-                Action::Round(Phase::Guess, Packet { has_marks: true, .. }) => MARKED_GUESS,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
                 Action::Round(Phase::Guess, _) => GUESS,

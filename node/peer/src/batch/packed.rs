@@ -3,7 +3,7 @@
 //! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
 
 use super::{
-    Guess, Unread,
+    Unread,
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
@@ -18,8 +18,7 @@ use crate::{
 use bytes::Bytes;
 use shoal_proto::types::{
     Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, Listed, NamedKey, NodeId, OperationNumber,
-    Output, Patch, Prepare, Program, Promise as ReleasedPromise, Receipt, Splice, Tag, TierStats, UnixMillis,
-    Value, Version, Vnode,
+    Output, Patch, Prepare, Program, Receipt, Splice, Tag, TierStats, UnixMillis, Value, Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::{sync::Arc, time::Duration};
@@ -176,11 +175,9 @@ structs! {
     EditBallot { tag, floor }
     Prepare { vnode, ballot, keys, operations, issued }
     Promise { votes, copies, receipts, horizon, guessed, rival, transaction, unfinished }
-    ReleasedPromise { votes, copies, receipts, horizon }
     Intent { kind, is_finishing }
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
-    Guess { prepare, accept, previous, cleared }
     Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }

@@ -14,15 +14,13 @@ use super::{
     counted,
 };
 use crate::round::{Intent, Promise, RoundAnswer};
-use shoal_proto::types::{self as released, Accept, Key, Prepare, Refusal, Vnode};
+use shoal_proto::types::{Accept, Key, Prepare, Refusal, Vnode};
 use std::{iter, sync::Arc};
 
 /// Packed messages of rounds, or a packed promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packet<'a> {
     pub(crate) bytes: &'a [u8],
-    /// It has the form of protocol 3.
-    pub(crate) has_marks: bool,
 }
 
 /// What a leader sends.
@@ -42,7 +40,7 @@ pub struct Rounds<'a> {
     heads: Heads<'a>,
     /// That of the first message, until it is read.
     fence: Option<u64>,
-    has_marks: bool,
+
     reader: Reader<'a>,
     guess: Option<Guess>,
     accept: Option<Arc<Accept>>,
@@ -71,21 +69,20 @@ impl<'a> RoundMessage<'a> {
         (vnode, key.map_or(&[], Key::as_bytes))
     }
 
-    /// The operation with `messages`, which have one phase. It lies in `bytes`. `None` if each needs an operation of its own: a
-    /// prepare does, and so does every message in the form that `has_marks`.
-    pub(crate) fn pack(
+    /// The operation with `messages`, which have one phase. It lies in `bytes`. `None` if each needs an operation of its own,
+    /// as prepares do.
+    #[inline]
+    pub fn pack(
         messages: impl ExactSizeIterator<Item = Self> + Clone,
-        (fence, has_marks): (impl Fn(Vnode) -> u64, bool),
+        fence: impl Fn(Vnode) -> u64,
         bytes: &'a mut Vec<u8>,
     ) -> Option<Op<'a>> {
         let first = messages.clone().next()?;
         bytes.clear();
         match first {
-            Self::Guess(_) | Self::Accept(..) if !has_marks => Self::pack_compact(messages, &fence, bytes),
-            _ if messages.len() > 1 => return None,
+            Self::Guess(_) | Self::Accept(..) => Self::pack_compact(messages, &fence, bytes),
+            Self::Prepare(_) if messages.len() > 1 => return None,
             Self::Prepare(prepare) => prepare.pack(bytes),
-            Self::Accept(accept, intent) => intent.mark(accept).pack(bytes),
-            Self::Guess(guess) => guess.pack(bytes),
         }
         let phase = match first {
             Self::Prepare(_) => Phase::Prepare,
@@ -93,12 +90,7 @@ impl<'a> RoundMessage<'a> {
             Self::Guess(_) => Phase::Guess,
         };
         let (vnode, key) = first.head();
-        Some(Op {
-            vnode,
-            fence: fence(vnode),
-            key,
-            action: Action::Round(phase, Packet { bytes, has_marks }),
-        })
+        Some(Op { vnode, fence: fence(vnode), key, action: Action::Round(phase, Packet { bytes }) })
     }
 
     fn pack_compact(
@@ -141,14 +133,13 @@ impl Ops {
     /// The messages of one of them, if it has another phase.
     #[must_use]
     pub fn rounds<'a>(&'a self, op: &Op<'a>) -> Option<Rounds<'a>> {
-        let Action::Round(_, Packet { bytes, has_marks }) = op.action else { return None };
+        let Action::Round(_, Packet { bytes }) = op.action else { return None };
         let mut unread = Unread(bytes);
-        let further = if has_marks { &[] } else { unread.counted()? };
+        let further = unread.counted()?;
         Some(Rounds {
             ops: self,
             heads: Heads { first: Some((op.vnode, op.key)), further },
             fence: Some(op.fence),
-            has_marks,
             reader: Reader::new(Source::of(&self.0, unread.0)),
             guess: None,
             accept: None,
@@ -167,10 +158,7 @@ impl<'a> Rounds<'a> {
     #[inline]
     pub fn next_guess(&mut self) -> Option<(u64, &Guess)> {
         let (vnode, key, fence) = self.next_head()?;
-        let guess = match self.has_marks {
-            true => self.reader.source.next()?,
-            false => self.reader.guess((vnode, &key), self.guess.take())?,
-        };
+        let guess = self.reader.guess((vnode, &key), self.guess.take())?;
         Some((fence, self.guess.insert(guess)))
     }
 
@@ -178,14 +166,8 @@ impl<'a> Rounds<'a> {
     #[inline]
     pub fn next_accept(&mut self) -> Option<(u64, &Accept, Intent)> {
         let (vnode, key, fence) = self.next_head()?;
-        let (accept, intent) = if self.has_marks {
-            let mut accept = self.reader.source.next()?;
-            let intent = Intent::unmark(&mut accept);
-            (Arc::new(accept), intent)
-        } else {
-            (self.reader.accept((vnode, &key), self.accept.take())?, self.reader.source.next()?)
-        };
-        Some((fence, self.accept.insert(accept), intent))
+        let accept = self.reader.accept((vnode, &key), self.accept.take())?;
+        Some((fence, self.accept.insert(accept), self.reader.source.next()?))
     }
 
     #[inline]
@@ -209,14 +191,11 @@ impl<'a> Heads<'a> {
 }
 
 impl AnswersMut {
-    /// Adds the answer to a `prepare`, in the form that its leader takes.
-    pub fn push_promise(&mut self, prepare: Packet<'_>, promise: Promise) {
+    /// Adds the answer to a prepare.
+    pub fn push_promise(&mut self, promise: &Promise) {
         let mut bytes = Vec::new();
-        match prepare.has_marks {
-            true => released::Promise::from(promise).pack(&mut bytes),
-            false => promise.pack(&mut bytes),
-        }
-        self.push(Answer::Promised(Packet { bytes: &bytes, ..prepare }), []);
+        promise.pack(&mut bytes);
+        self.push(Answer::Promised(Packet { bytes: &bytes }), []);
     }
 }
 
@@ -227,10 +206,7 @@ impl Answer<'_> {
         Some(match self.at(place) {
             Self::Accepted => RoundAnswer::Accepted,
             Self::Refused => RoundAnswer::Refused(Refusal::LacksBase),
-            Self::Promised(Packet { bytes, has_marks: false }) => RoundAnswer::Promise(Source::copy(bytes)?),
-            Self::Promised(Packet { bytes, .. }) => {
-                RoundAnswer::Promise(Source::copy::<released::Promise>(bytes)?.into())
-            }
+            Self::Promised(Packet { bytes }) => RoundAnswer::Promise(Source::copy(bytes)?),
             _ => return None,
         })
     }

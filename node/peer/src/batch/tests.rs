@@ -82,8 +82,8 @@ proptest! {
         for (_, entry) in ops.iter().flatten().filter_map(|op| ops.written(&op)) {
             prop_assert!(entry.rank().expires_at <= Some(UnixMillis::MAX));
         }
-        drop((Source::copy::<Guess>(&bytes), Source::copy::<Promise>(&bytes), Source::copy::<Program>(&bytes)));
-        let action = Action::Round(Phase::Guess, Packet { bytes: &ops.0, has_marks: false });
+        drop((Source::copy::<Prepare>(&bytes), Source::copy::<Promise>(&bytes), Source::copy::<Program>(&bytes)));
+        let action = Action::Round(Phase::Guess, Packet { bytes: &ops.0 });
         let op = Op { vnode: Vnode(0), fence: 0, key: &[], action };
         ops.rounds(&op).into_iter().for_each(|mut rounds| while rounds.next_guess().is_some() {});
         let answers = Answers::new(bytes.into(), 8);
@@ -137,7 +137,7 @@ fn edits_travel(edits @ Edits { accept, previous, follows }: &Edits) {
     assert_eq!(ops.edits(&ops.iter().next().unwrap().unwrap()).as_ref(), Some(edits));
 }
 
-/// Sends `guess` and its edits in a shared round, beside others, and alone in the form of protocol 3.
+/// Sends `guess` and its edits in a shared round, beside others, and alone.
 fn rounds_travel(guess: &Guess) {
     let keys = vec![(Key::new("other").unwrap(), None)];
     let other = |vnode, has_edits: bool| Guess {
@@ -151,9 +151,9 @@ fn rounds_travel(guess: &Guess) {
     };
     let shared = [guess.clone(), other(Vnode(8), true), other(Vnode(9), false), other(Vnode(7), true)];
     let (fence, intent) = (|vnode: Vnode| u64::MAX - u64::from(vnode.0 % 2), Intent::default());
-    let read = |messages: Vec<RoundMessage<'_>>, has_marks, cut: usize| {
+    let read = |messages: Vec<RoundMessage<'_>>, cut: usize| {
         let (mut packed, mut bytes, mut read) = (OpsMut::with_capacity(0), Vec::new(), Vec::new());
-        let mut op = RoundMessage::pack(messages.iter().copied(), (fence, has_marks), &mut bytes)?;
+        let mut op = RoundMessage::pack(messages.iter().copied(), fence, &mut bytes)?;
         let Action::Round(phase, packet) = &mut op.action else { panic!("{op:?}") };
         let phase = *phase;
         packet.bytes = &packet.bytes[..packet.bytes.len().checked_sub(cut)?];
@@ -177,9 +177,9 @@ fn rounds_travel(guess: &Guess) {
     let accepts =
         shared.iter().flat_map(|it| &it.accept).map(|it| RoundMessage::Accept(it, intent)).collect();
     for messages in [guesses, accepts] {
-        assert_eq!([read(messages.clone(), false, 0), read(messages.clone(), true, 0)], [Some(true), None]);
-        assert_eq!(read(messages[..1].to_vec(), true, 0), Some(true));
-        assert!((1..2_000).all(|cut| read(messages.clone(), false, cut).is_none()));
+        assert_eq!(read(messages.clone(), 0), Some(true));
+        assert_eq!(read(messages[..1].to_vec(), 0), Some(true));
+        assert!((1..2_000).all(|cut| read(messages.clone(), cut).is_none()));
     }
 }
 
@@ -238,7 +238,6 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         travels(state);
     }
     let guess = Guess { prepare, accept: Some(accept.clone()), previous: Some(tag), cleared: Some(later) };
-    travels(guess.clone());
     rounds_travel(&guess);
     travels(Promise {
         votes: true,

@@ -1,11 +1,9 @@
-//! Sends a [call](crate::message) in the form that the peer's protocol has, and reads its reply.
+//! Sends a [call](crate::message) and reads its reply.
 
 use super::Link;
 use crate::{
     Done, ReplicaRequest,
     batch::Source,
-    compat,
-    handshake::PROTOCOL_OF_CALLS,
     message::{Call, PeerError, Reply, Request, packed},
 };
 use shoal_proto::types::{ReplicaAnswer, ReplicaOp};
@@ -53,19 +51,14 @@ impl Link {
         async move { tokio::time::timeout(timeout, reply).await.unwrap_or(Err(PeerError::NoReply)) }
     }
 
-    /// Gives `request` back while the peer's protocol is unknown.
+    /// Gives `request` back until the link has had a stream.
     fn try_send(&self, request: Request, deadline: Instant) -> Result<Outcome, Box<Request>> {
-        let Some(protocol) = self.protocol() else { return Err(Box::new(request)) };
-        let is_typed = protocol >= PROTOCOL_OF_CALLS;
-        let op = if is_typed { ReplicaOp::Call(packed(&request)) } else { compat::to_question(&request) };
-        let (tell, outcome) = oneshot::channel();
-        let done = Done::new(move |answer| {
-            drop(tell.send(match answer {
-                Ok(answer) if is_typed => from_answer(answer),
-                Ok(answer) => compat::from_answer(&request, answer),
-                Err(_) => Err(PeerError::NoReply),
-            }));
-        });
+        if self.protocol().is_none() {
+            return Err(Box::new(request));
+        }
+        let (op, (tell, outcome)) = (ReplicaOp::Call(packed(&request)), oneshot::channel());
+        let done =
+            Done::new(move |answer| drop(tell.send(answer.map_or(Err(PeerError::NoReply), from_answer))));
         self.submit(ReplicaRequest { stamp: None, op, deadline, done });
         Ok(outcome)
     }

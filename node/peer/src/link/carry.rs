@@ -4,7 +4,7 @@ use super::{
     CONNECT, Driver, IDLE, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE,
     SPACING, STALL, SWEEP, Waiter,
     dial::{Dialler, Stream, rejection},
-    older,
+    grpc,
     pulse::Pulse,
     queue::{Cargo, Queued},
 };
@@ -299,7 +299,7 @@ impl Outgoing {
             }
             Cargo::Request(request) => write_request(request, writer),
             Cargo::Batch { flight, .. } if !writer.has_frames() => {
-                write_request(older::request(flight, &cluster.view(), deadline)?, writer)
+                write_request(grpc::request(flight, &cluster.view(), deadline)?, writer)
             }
             Cargo::Batch { flight, .. } => {
                 let head = BatchHead { id, deadline_ms };

@@ -30,7 +30,7 @@ mod carry;
 mod dial;
 mod echo;
 mod flight;
-mod older;
+mod grpc;
 mod pulse;
 mod queue;
 mod writes;

@@ -9,11 +9,10 @@ use super::{
 };
 use crate::{
     ReplicaError, ReplicaRequest,
-    batch::{Action, Op, RoundMessage, fence},
-    handshake::{PROTOCOL_OF_LEVELS, PROTOCOL_OF_SCRIPTS},
+    batch::{Action, Op},
+    handshake::PROTOCOL_OF_SCRIPTS,
     limits, payload_bytes,
 };
-use shoal_membership::ClusterView;
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -138,49 +137,17 @@ impl Link {
         }
     }
 
-    /// The form in which the peer takes `action` in a batch; `None` if it needs a request of its own.
+    /// Whether the peer takes `action` in a batch. Otherwise it needs a request of its own.
     #[must_use]
     #[inline]
-    pub fn packed<'a>(&self, action: Action<'a>) -> Option<Action<'a>> {
-        if !self.takes_reads() && !matches!(action, Action::Write { .. }) {
-            return None;
-        }
-        if self.is_older() { crate::compat::to_action(action) } else { Some(action) }
-    }
-
-    /// The operation with the `messages` of a round, as the peer takes it. It lies in `bytes`. `None` if each message needs its own.
-    #[inline]
-    pub fn pack_round<'a>(
-        &self,
-        view: &ClusterView,
-        messages: impl ExactSizeIterator<Item = RoundMessage<'a>> + Clone,
-        bytes: &'a mut Vec<u8>,
-    ) -> Option<Op<'a>> {
-        RoundMessage::pack(messages, (|vnode| fence(view, vnode), self.is_older()), bytes)
-    }
-
-    /// Whether it takes an [`Action::Touch`] there.
-    #[must_use]
-    #[inline]
-    pub fn takes_touches(&self) -> bool {
-        self.takes_reads() && !self.is_older()
+    pub fn takes(&self, action: &Action<'_>) -> bool {
+        self.takes_reads() || matches!(action, Action::Write { .. })
     }
 
     /// Whether it takes the compact patches of edits in place.
     #[must_use]
     pub fn takes_compact_patches(&self) -> bool {
         self.protocol() >= Some(PROTOCOL_OF_SCRIPTS)
-    }
-
-    /// Whether it takes patches of strings and of renames.
-    #[must_use]
-    pub fn takes_all_patches(&self) -> bool {
-        !self.is_older()
-    }
-
-    #[inline]
-    pub(crate) fn is_older(&self) -> bool {
-        self.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_LEVELS)
     }
 
     /// Adds `op` to the batch that leaves once the tasks of this turn have run. Its answer comes to `awaited` under `label`.

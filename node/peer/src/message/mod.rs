@@ -56,4 +56,4 @@ pub fn packed(message: &impl Packed) -> bytes::Bytes {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -10,7 +10,7 @@ use shoal_proto::types::{
 use std::time::Duration;
 
 /// A request of each call, with a reply.
-pub(crate) fn samples() -> Vec<(Request, Reply)> {
+fn samples() -> Vec<(Request, Reply)> {
     let (words, key) = (|| vec![Bytes::from("a"), "b".into()], Key::new("k").unwrap());
     let wanted = Wanted { key: key.clone(), ballot: Tag::FIRST, bases: vec![], gaps: vec![], max_bytes: 9 };
     let chunk = Chunk { base: Some(Tag::FIRST), bytes: 3, splices: vec![], gaps: vec![] };

@@ -15,7 +15,7 @@ use crate::{
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Awaited,
-    batch::{Answer, fence},
+    batch::{Answer, RoundMessage, fence},
     round::{Intent, RoundAnswer, RoundResult},
 };
 use shoal_proto::types::{Accept, NodeId, Refusal, ReplicaOp, Tag, UnixMillis, Vnode};
@@ -116,7 +116,7 @@ impl Courier {
             links.to(sent.owner).map(|it| it.of(sent.messages[0].vnode())).filter(|link| link.takes_reads());
         let (messages, count) = (sent.messages.iter().map(Message::as_sent), sent.messages.len());
         let packed = link.filter(|_| is_small(&sent.messages[0])).and_then(|link| {
-            let op = link.pack_round(view, messages, &mut self.packed)?;
+            let op = RoundMessage::pack(messages, |vnode| fence(view, vnode), &mut self.packed)?;
             let timeout = deadline.saturating_duration_since(now.instant);
             Some(link.ask_for_round(&op, timeout, address.may_gather))
         });

@@ -719,9 +719,7 @@ impl Driver {
         let circumstances = || self.circumstances(view, &round.terms, &evidence.keys);
         if slow.all(|it| it.program.is_small()) {
             let brief = Circumstances { time_limit, must_be_brief: true, ..circumstances() };
-            let takes_all = || self.leader.replicas.peers.links_of(view).take_all_patches(vnode);
-            let proposal =
-                propose(&evidence, operations.clone(), brief, |key| flush_of(view, key), takes_all);
+            let proposal = propose(&evidence, operations.clone(), brief, |key| flush_of(view, key));
             if !proposal.decisions.is_empty() {
                 return round.propose(Some(proposal), now);
             }
@@ -730,10 +728,9 @@ impl Driver {
         let (leader, view, ballot) = (self.leader.clone(), view.clone(), evidence.ballot.tag);
         let (operations, left) =
             (Vec::from_iter(operations.cloned()), deadline.saturating_duration_since(self.now.instant));
-        let takes_all = leader.replicas.peers.links_of(&view).take_all_patches(vnode);
         let work = move |time_limit| {
             let circumstances = Circumstances { time_limit, ..circumstances };
-            propose(&evidence, &operations, circumstances, |key| flush_of(&view, key), || takes_all)
+            propose(&evidence, &operations, circumstances, |key| flush_of(&view, key))
         };
         tokio::spawn(async move {
             leader.tell(vnode, News::Proposed(vnode, ballot, leader.compute(true, left, work).await))

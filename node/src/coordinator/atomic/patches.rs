@@ -9,31 +9,28 @@ const RENAMES: usize = 8;
 const COMPARED: usize = 4;
 
 /// Makes the patches of one round.
-pub(super) struct Patches<'a, F> {
+pub(super) struct Patches<'a> {
     /// The large values that the round replaces, if it is a transaction.
     replaced: Vec<(&'a Key, Entry)>,
     renames: usize,
-    /// Whether all owners take patches of strings and of renames. The last release does not.
-    are_all_taken: F,
 }
 
-impl<'a, F: Fn() -> bool> Patches<'a, F> {
-    pub(super) fn new(replaced: impl Iterator<Item = (&'a Key, Entry)>, are_all_taken: F) -> Self {
+impl<'a> Patches<'a> {
+    pub(super) fn new(replaced: impl Iterator<Item = (&'a Key, Entry)>) -> Self {
         let replaced = replaced.filter(|(_, base)| base.value_size() > limits::UNPATCHED_BYTES).collect();
-        Self { replaced, renames: 0, are_all_taken }
+        Self { replaced, renames: 0 }
     }
 
     /// The patch that makes `edit` of `key`, which held `base`.
     #[inline]
     pub(super) fn of(&mut self, key: &Key, base: Option<&Entry>, edit: &Entry) -> Option<Patch> {
         let value = edit.value().filter(|value| value.size() > limits::PATCH_BYTES)?;
-        if let Some((source, base)) = self.source(key, base, value).filter(|_| (self.are_all_taken)()) {
+        if let Some((source, base)) = self.source(key, base, value) {
             let patch = Patch::after_rename(key, (source, base), edit);
             self.renames += 1;
             return patch;
         }
-        let is_worth_it = value.collection().is_some()
-            || (value.size() > limits::UNPATCHED_BYTES && (self.are_all_taken)());
+        let is_worth_it = value.collection().is_some() || value.size() > limits::UNPATCHED_BYTES;
         Patch::between(key, base.filter(|_| is_worth_it)?, edit)
     }
 

@@ -96,13 +96,12 @@ struct Draft<'a> {
 /// The operation does not fit into the round.
 struct Misfit;
 
-/// Runs `operations`. `flush_of` tells the last flush that covers a key, and `takes_all_patches` whether every owner does.
+/// Runs `operations`. `flush_of` tells the last flush that covers a key.
 pub(super) fn propose<'a>(
     evidence: &Evidence,
     operations: impl IntoIterator<Item = &'a Operation, IntoIter: Clone>,
     circumstances: Circumstances,
     flush_of: impl Fn(&Key) -> Option<Tag>,
-    takes_all_patches: impl Fn() -> bool,
 ) -> Proposal {
     let operations = operations.into_iter();
     let keys = smallvec![None; evidence.keys.len()];
@@ -132,7 +131,7 @@ pub(super) fn propose<'a>(
         let (base, _) = used.as_ref().filter(|(_, cell)| draft.is_transaction && cell.is_rewritten)?;
         Some((key, base.entry.clone()?))
     });
-    let mut patcher = Patches::new(replaced, takes_all_patches);
+    let mut patcher = Patches::new(replaced);
     for (key, used) in evidence.keys.iter().zip(&mut draft.keys) {
         let Some((base, cell)) = used else { continue };
         // The tombstone of an evicted value would delete it in every region.

@@ -51,9 +51,8 @@ impl Leader {
         receipt: Option<&Receipt>,
     ) -> Option<EditsMut> {
         let each_link = || links.view().co_owners(vnode).filter_map(|owner| Some(links.to(owner)?.of(vnode)));
-        each_link().all(|it| it.takes_touches()).then_some(())?;
-        let (mut message, mut patcher) =
-            (EditsMut::new(ballot, previous), Patches::new(std::iter::empty(), || true));
+        each_link().all(|it| it.takes_reads()).then_some(())?;
+        let (mut message, mut patcher) = (EditsMut::new(ballot, previous), Patches::new(std::iter::empty()));
         let mut room = limits::BULK_BYTES.checked_sub(receipt.map_or(0, Receipt::bytes))?;
         for (place, (key, edit)) in edits.iter().enumerate() {
             let base = if let Found::Held(base) = &bases[place] { Some(base) } else { None };

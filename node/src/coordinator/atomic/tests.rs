@@ -105,7 +105,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
 }
 
 fn round(promises: &[Promise], operations: &[Operation]) -> Proposal {
-    propose(&evidence(promises), operations, calm(), |_| None, || true)
+    propose(&evidence(promises), operations, calm(), |_| None)
 }
 
 fn calm() -> Circumstances {
@@ -154,7 +154,7 @@ fn a_later_ballot_wins_whatever_the_expiries() {
 fn an_edit_outranks_dropped_tombstones_and_the_last_flush() {
     assert_eq!(round(&[empty(), empty()], &[add(1)]).edits[0].1, edit(FLOOR, NOW, "1"));
     assert_eq!(round(&[holding(&plain(5, "1")), empty()], &[add(1)]).edits[0].1, edit(FLOOR, NOW, "2"));
-    let flushed = propose(&evidence(&[empty(), empty()]), &[add(1)], calm(), |_| Some(tag(40)), || true);
+    let flushed = propose(&evidence(&[empty(), empty()]), &[add(1)], calm(), |_| Some(tag(40)));
     assert_eq!(Some(flushed.edits[0].1.rank().tag), tag(40).next());
 }
 
@@ -185,7 +185,7 @@ fn with_regions_an_expired_write_becomes_its_tombstone_and_no_edit() {
     let tombstone = expired.clone().as_of(UnixMillis(NOW));
     for (other, spread) in [(&expired, vec![(key("a"), tombstone.clone())]), (&tombstone, vec![])] {
         let evidence = Evidence { has_regions: true, ..evidence(&[holding(&tombstone), holding(other)]) };
-        let made = propose(&evidence, &[read()], calm(), |_| None, || true);
+        let made = propose(&evidence, &[read()], calm(), |_| None);
         assert_eq!((made.bases, made.edits), (spread, vec![]));
     }
 }
@@ -233,7 +233,7 @@ fn a_repeat_that_changes_nothing_outranks_a_rival_round_unless_that_could_undo_a
         (imported(edit(20, 30, "v")), true, false),
     ] {
         let evidence = Evidence { has_regions, ..evidence(&[holding(&base), contested(holding(&base))]) };
-        let made = propose(&evidence, &failed, calm(), |_| None, || true);
+        let made = propose(&evidence, &failed, calm(), |_| None);
         let expected = match is_stored {
             true => (vec![count(0)], vec![(key("a"), edit(20, NOW, "v"))]),
             false => (vec![UNKNOWN], vec![]),
@@ -264,10 +264,7 @@ fn a_receipt_at_one_owner_beside_its_leader_is_decided() {
     for (leader, decision) in [(2, count(7)), (0, UNKNOWN)] {
         let mut evidence = evidence(&[with_receipt(later.clone(), &["a"]), later.clone()]);
         evidence.writers.push((leader, tag(60).writer()));
-        assert_eq!(
-            propose(&evidence, &[repeat(add(1))], calm(), |_| None, || true).decisions.to_vec(),
-            [decision]
-        );
+        assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions.to_vec(), [decision]);
     }
 }
 
@@ -313,7 +310,7 @@ fn a_watched_key_that_is_missing_has_changed_if_it_has_a_newer_tombstone_or_may_
         let mut evidence = evidence(&[promise.clone(), promise]);
         evidence.ballot.tag = tag(millis);
         let circumstances = Circumstances { dropped: dropped.map(tag), ..calm() };
-        propose(&evidence, &[operation(1, program)], circumstances, |_| None, || true).decisions.remove(0)
+        propose(&evidence, &[operation(1, program)], circumstances, |_| None).decisions.remove(0)
     };
     for (before, after, dropped, has_changed) in [
         (None, None, None, false),
@@ -361,8 +358,7 @@ fn the_horizon_of_a_restarted_owner_spreads_only_if_nobody_has_accepted_the_base
 fn a_leader_that_reads_may_ask_alone_stores_the_edit_that_it_tells_of() {
     let promises = [empty(), holding(&edit(20, 60, "7")), holding(&edit(20, 60, "7"))];
     for (must_hold, edits) in [(None, 0), (Some(0), 1)] {
-        let made =
-            propose(&Evidence { must_hold, ..evidence(&promises) }, &[read()], calm(), |_| None, || true);
+        let made = propose(&Evidence { must_hold, ..evidence(&promises) }, &[read()], calm(), |_| None);
         assert_eq!(made.edits.len(), edits);
     }
 }
@@ -409,7 +405,6 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
         &scripts,
         Circumstances { time_limit: Some(Arc::new(Over)), ..calm() },
         |_| None,
-        || true,
     );
     let late = Output::Error("ERR Script exceeded the limit of its time and changed nothing".into());
     assert_eq!(made.decisions.to_vec(), [count(1), Decision::Done(late.clone())]);
@@ -420,7 +415,7 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
     scripts.iter().for_each(|script| bundle.push(&script.program).unwrap());
     let transaction = [operation(1, bundle.finish(&[]).unwrap())];
     let circumstances = Circumstances { time_limit: Some(Arc::new(Over)), ..calm() };
-    let made = propose(&evidence(&promises), &transaction, circumstances, |_| None, || true);
+    let made = propose(&evidence(&promises), &transaction, circumstances, |_| None);
     assert_eq!((made.decisions.to_vec(), made.edits), (vec![Decision::Done(late)], Vec::new()));
 }
 

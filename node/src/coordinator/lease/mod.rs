@@ -194,7 +194,7 @@ impl Leasing<'_> {
         Ok(if answer == LeaseAnswer::Unknown { LeaseReply::Lost } else { LeaseReply::Done })
     }
 
-    /// Asks the owners in turn. It passes over those that are down, rebuild, run an older release, or do not know the token.
+    /// Asks the owners in turn. It passes over those that are down, rebuild, or do not know the token.
     ///
     /// A slow owner counts as busy until it counts as dead: a stampede makes it slow, and the next owner would grant again.
     async fn ask_grantor(

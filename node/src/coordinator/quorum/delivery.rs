@@ -211,15 +211,15 @@ impl Replicas {
     }
 }
 
-/// The link to `owner`, and `action` as its batches take it. `None` if that needs a request of its own: it is large, would overtake
-/// a large write, or the owner is out of reach or runs an older release.
+/// The link to `owner` whose batches take `action`. `None` if that needs a request of its own: it is large, would overtake
+/// a large write, or the owner is out of reach or behind a proxy.
 #[inline]
-pub(super) fn in_batch<'l, 'a>(
+pub(super) fn in_batch<'l>(
     links: &'l Links,
     owner: u16,
     (vnode, key): (Vnode, &[u8]),
-    action: Action<'a>,
-) -> Option<(&'l Link, Action<'a>)> {
+    action: Action<'_>,
+) -> Option<&'l Link> {
     let bytes = match action {
         Action::Write { value: body, .. } | Action::Query { message: body, .. } | Action::Edit(body) => {
             body.len()
@@ -228,8 +228,7 @@ pub(super) fn in_batch<'l, 'a>(
     };
     let set =
         links.to(owner).filter(|it| key.len() + bytes <= limits::BULK_BYTES && !it.has_large_write(key))?;
-    let link = set.of(vnode);
-    Some((link, link.packed(action)?))
+    Some(set.of(vnode)).filter(|link| link.takes(&action))
 }
 
 /// Whether an owner let the request's own deadline pass. That is no failure: the request ends now either way, and must say that it

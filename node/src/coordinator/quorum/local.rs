@@ -279,11 +279,10 @@ impl Coordinator {
     }
 
     /// Whether a change of expiry may travel without its value. A hint needs the value, and so do another region, a new owner and an
-    /// older release. On flash, each owner would load it.
+    /// owner behind a proxy. On flash, each owner would load it.
     pub(super) fn may_touch(&self, links: &Links, vnode: Vnode, key: &[u8]) -> bool {
-        let takes = |owner| {
-            links.to(owner).is_some_and(|it| it.of(vnode).takes_touches() && !it.has_large_write(key))
-        };
+        let takes =
+            |owner| links.to(owner).is_some_and(|it| it.of(vnode).takes_reads() && !it.has_large_write(key));
         self.regions().is_none()
             && !self.replicas.local.store.has_flash()
             && !links.view().is_changing(vnode)
@@ -387,6 +386,7 @@ impl Coordinator {
         for owner in view.co_owners(vnode) {
             let is_gathered = action
                 .and_then(|it| in_batch(&links, owner, (vnode, key.as_bytes()), it))
+                .zip(action)
                 .is_some_and(|(link, action)| {
                     link.gather(&Op { vnode, fence, key: key.as_bytes(), action }, timeout, &self.resend)
                         .is_ok()

@@ -2,7 +2,7 @@
 
 use super::{GrpcFrontend, access};
 use crate::{auth::Scope, frontend::error_map, operations::RecoveryPlan};
-use shoal_peer::message::{CloseUndoLog, OldValue, OpenUndoLog, PeerError, ReadUndoLog};
+use shoal_peer::message::{CloseUndoLog, OldValue, OpenUndoLog, ReadUndoLog};
 use shoal_proto::{
     types::{Database, NodeId},
     wire::admin::v1::{self as admin, recovery_server::Recovery},
@@ -46,13 +46,11 @@ impl Recovery for GrpcFrontend {
             Database::new(request.get_ref().database).and_then(|it| Some((it, coordinator.leader_of(it)?)));
         let (database, leader) =
             place.ok_or_else(|| error_map::fault("database", "expected a single-slot database".into()))?;
-        let number =
-            match coordinator.ask_undo(&leader, OpenUndoLog { database: database.number().into() }).await {
-                Err(PeerError::UnknownCall) => {
-                    return Err(Status::unimplemented("the leader runs an older release"));
-                }
-                number => number.ok().flatten(),
-            };
+        let number = coordinator
+            .ask_undo(&leader, OpenUndoLog { database: database.number().into() })
+            .await
+            .ok()
+            .flatten();
         let log = number.map(|number| admin::UndoLog { leader: leader.to_string(), number });
         Ok(Response::new(admin::OpenUndoLogResponse { log }))
     }

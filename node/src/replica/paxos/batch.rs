@@ -26,7 +26,7 @@ impl Acceptor<'_> {
             let promise =
                 self.prepare(FenceCheck::Hash(op.fence), &prepare, now, &mut Loads::default()).ok()?;
             let fits = promise.bytes() <= limits::BULK_BYTES && answers.has_room();
-            return fits.then(|| answers.push_promise(message, promise));
+            return fits.then(|| answers.push_promise(&promise));
         }
         let (mut rounds, mut verdicts) = (ops.rounds(op)?, SmallVec::<[_; limits::PREFETCHED]>::new());
         for place in 0..rounds.heads().count() {

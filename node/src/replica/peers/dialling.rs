@@ -4,7 +4,7 @@ use super::Peers;
 use crate::{mutant, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
-use shoal_peer::message::{Dial, PeerError};
+use shoal_peer::message::Dial;
 use shoal_proto::types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -83,7 +83,7 @@ impl Peers {
                 false => self.ask(member, Dial { node: node.clone() }, left).await,
             };
             match reply {
-                Ok((true, _)) | Err(PeerError::UnknownCall) => break,
+                Ok((true, _)) => break,
                 Ok((false, Some(cause))) if began.elapsed() >= CALLED_AGAIN => return Some(cause),
                 _ => sleep(LOOK_AGAIN).await,
             }

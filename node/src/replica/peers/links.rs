@@ -3,7 +3,7 @@
 use super::{LinkSet, Peer, Peers};
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{NodeId, Vnode};
+use shoal_proto::types::NodeId;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) struct Links {
@@ -34,12 +34,6 @@ impl Links {
     #[inline]
     pub(crate) fn view(&self) -> &Arc<ClusterView> {
         &self.view
-    }
-
-    /// Whether all other owners of `vnode` that can be asked take patches of strings and of renames.
-    pub(crate) fn take_all_patches(&self, vnode: Vnode) -> bool {
-        let holders = self.view.holders(vnode);
-        holders.iter().filter_map(|holder| self.to(*holder)).all(|links| links.of(vnode).takes_all_patches())
     }
 
     /// The links to the member at `owner`, if their streams stand.

@@ -1,4 +1,5 @@
-//! Whether two owners hold the same under a key, told by one number each. Coordinators of older releases ask this.
+//! Whether two owners hold the same under a key, told by one number each. No node asks this, but released
+//! programs may, through `LocalReplica`.
 //!
 //! The number covers the version and the stamp ([`digest`](shoal_proto::types::Fence::digest)), so owners with the same number would have answered a read
 //! under one stamp, and alike. How far owners have come to agree need not be compared: who still holds a version has not

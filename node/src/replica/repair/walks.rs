@@ -34,8 +34,8 @@ pub(in crate::replica) async fn get_entries(local: Arc<LocalReplica>, peer: Node
     Reply::GetEntries(entries_of(answer, local.store.is_whole()))
 }
 
-/// The request of protocol 3 by which `node` gets the next page of `walk`.
-pub(crate) fn pull(node: NodeId, Walk { generation, source_generation, vnode, after }: Walk) -> ReplicaOp {
+/// The request by which `node` gets the next page of `walk`.
+fn pull(node: NodeId, Walk { generation, source_generation, vnode, after }: Walk) -> ReplicaOp {
     ReplicaOp::RebuildPull {
         node,
         generation,
@@ -48,7 +48,7 @@ pub(crate) fn pull(node: NodeId, Walk { generation, source_generation, vnode, af
 }
 
 /// The page in the answer to that request.
-pub(crate) fn entries_of(answer: ReplicaAnswer, is_whole: bool) -> Option<Entries> {
+fn entries_of(answer: ReplicaAnswer, is_whole: bool) -> Option<Entries> {
     let ReplicaAnswer::RebuildPage(RebuildPage { entries, uses, next }) = answer else { return None };
     Some(Entries { entries, uses: uses.into(), next: next.map(|cursor| cursor.hash), is_whole })
 }

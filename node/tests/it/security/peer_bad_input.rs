@@ -70,8 +70,8 @@ fn cases(cluster: &TestCluster) -> Vec<Case> {
         ),
         Case(
             "a protocol of the past",
-            vec![hello(cluster, |hello| (hello.protocol_lowest, hello.protocol_highest) = (1, 2))],
-            Some("upgrade every node to 0.1.1 first"),
+            vec![hello(cluster, |hello| (hello.protocol_lowest, hello.protocol_highest) = (1, 3))],
+            Some("upgrade every node to 0.1.3 first"),
         ),
         Case("no proof", vec![hello(cluster, sound), batch()], Some("expected a proof")),
         Case(

@@ -70,8 +70,7 @@ impl Fleet {
         self.spares.shuffle(rng);
         self.plan.work(rng.random_ratio(1, 3).then_some(Work::Cache(90)));
         let (members, arrivals) = (self.members.len(), rng.random_range(1..=SPARES).min(self.spares.len()));
-        // Beside the last release nobody is cut off.
-        let may_cut_off = members > 2 * (COPIES - 1) && self.plan.options.old_nodes.is_empty();
+        let may_cut_off = members > 2 * (COPIES - 1);
         match rng.random_range(0..6) {
             0 if is_first && members == 2 * ZONES && self.plan.options.zones == ZONES => self.lose_zone(rng),
             0..3 if may_cut_off => self.lose_two(rng, arrivals, is_first),

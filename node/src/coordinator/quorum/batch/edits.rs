@@ -97,7 +97,7 @@ impl Driver<'_, '_> {
         let (key, action) =
             (self.request.key.of(&self.batch.bytes), Action::Edit(&self.batch.bytes[start..]));
         coordinator.edited.note(links.view(), (vnode, key), now, left);
-        let is_sent = in_batch(links, leader, (vnode, key), action).is_some_and(|(link, action)| {
+        let is_sent = in_batch(links, leader, (vnode, key), action).is_some_and(|link| {
             let op = Op { vnode, fence: fence(links.view(), vnode), key, action };
             link.overdue(self.batch.began) < limits::READ_PATIENCE
                 && links.view().is_ready(leader)

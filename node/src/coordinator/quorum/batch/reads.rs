@@ -241,7 +241,7 @@ impl Driver<'_, '_> {
         };
         let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
         let (vnode, key) = (self.request.vnode, self.request.key.of(&self.batch.bytes));
-        in_batch(links, owner, (vnode, key), action).is_some_and(|(link, action)| {
+        in_batch(links, owner, (vnode, key), action).is_some_and(|link| {
             let op = Op { vnode, fence: fence(links.view(), vnode), key, action };
             link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)).is_ok()
         })

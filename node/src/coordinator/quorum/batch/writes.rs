@@ -156,7 +156,7 @@ impl Driver<'_, '_> {
             let action =
                 action.filter(|it| !matches!(it, Action::Write { expires_at: Some(at), .. } if *at <= now));
             if let Some((link, action)) =
-                action.and_then(|it| in_batch(links, owner, (vnode, key.as_bytes()), it))
+                action.and_then(|it| in_batch(links, owner, (vnode, key.as_bytes()), it)).zip(action)
             {
                 let op = Op { vnode, fence: fence(view, vnode), key: key.as_bytes(), action };
                 let sent = match is_awaited {

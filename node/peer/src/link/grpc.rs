@@ -1,4 +1,4 @@
-//! A batch for a peer that speaks gRPC, as older releases do. Its writes travel as one `WriteEach`, and its reads go apart.
+//! A batch for a stream that carries gRPC, as through an HTTP/2 proxy. Its writes travel as one `WriteEach`, and its reads go apart.
 
 use super::flight::Flight;
 use crate::{

@@ -1,4 +1,4 @@
-//! The messages of rounds in their released types, as protocol 3, requests of their own and snapshots have them.
+//! The messages of rounds in their released types, as requests of their own and snapshots have them.
 //!
 //! What these types have no field for travels as a *mark*: a receipt of no operation.
 
