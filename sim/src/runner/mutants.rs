@@ -221,7 +221,7 @@ const LATER: &[Mutant] = &[
     under_churn("count_undialled_owners", 32),
     under_churn("check_one_owner_set", 54),
     // A connection sees its own atomic operations.
-    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(4) },
+    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(1) },
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
