@@ -187,8 +187,7 @@ def draw(timelines: dict[str, list[list[float]]]) -> str:
 def main() -> None:
     os.sched_setaffinity(0, {0})
     with ExitStack() as stack:
-        machine = Machine(stack)
-        sides = Shoal(machine), Peer(machine)
+        sides = Shoal(Machine(stack)), Peer(Machine(stack))
         turns: dict[tuple[str, str], list[tuple[float, list[float]]]] = {(side.name, event): [] for side in sides for event in EVENTS}
         for _ in range(TURNS):
             for event in EVENTS:
