@@ -78,6 +78,7 @@ impl CheckConfig {
         // A pipe has been read to its end.
         let text = if path.is_file() { text_file::read(path)? } else { String::new() };
         let Some(lines) = redis_conf::translate(&text) else { return Ok(()) };
+        let defaults = String::from_iter(redis_conf::defaults(&lines).iter().map(|it| format!(". {it}")));
         if self.json {
             output::json(&serde_json::json!({ "redis_conf": lines }))?;
         } else {
@@ -85,7 +86,7 @@ impl CheckConfig {
             output::table(&["line", "Redis", "Shoal"], &Vec::from_iter(rows))?;
         }
         bail!(
-            "{} is a redis.conf, which Shoal does not read: write the settings above into a shoal.toml",
+            "{} is a redis.conf, which Shoal does not read: write the settings above into a shoal.toml{defaults}",
             path.display()
         )
     }

@@ -72,7 +72,9 @@ pub(super) fn translate(text: &str) -> Option<Vec<Line>> {
         (number, name.to_ascii_lowercase(), value.trim().trim_matches(['"', '\'']))
     }));
     let last = |wanted| lines.iter().rfind(|(_, name, _)| name == wanted).map(|(_, _, value)| *value);
-    let resp = address(last("bind").unwrap_or("*"), last("port").unwrap_or("6379"));
+    let port = last("port").unwrap_or("6379");
+    let port = last("tls-port").filter(|_| port == "0").unwrap_or(port);
+    let resp = address(last("bind").unwrap_or("*"), port);
     let (mut translated, mut known, mut assignments) = (Vec::new(), 0, 0);
     for (line, name, value) in lines {
         let is_assignment = name.contains('=') || value.starts_with('=');
@@ -85,6 +87,22 @@ pub(super) fn translate(text: &str) -> Option<Vec<Line>> {
         translated.push(Line { line, directive, shoal: shoal.unwrap_or_else(|| UNKNOWN.into()) });
     }
     (known > assignments).then_some(translated)
+}
+
+/// Advice on the defaults of Redis that the file relies on, and that Shoal does not share.
+pub(super) fn defaults(lines: &[Line]) -> Vec<&'static str> {
+    let has = |directive| lines.iter().any(|line| line.directive == directive);
+    let rows = [
+        (
+            !has("maxmemory-policy"),
+            r#"Redis evicts nothing by default; for that, set eviction_policy = "noeviction""#,
+        ),
+        (
+            has("tls-port") && !has("tls-auth-clients"),
+            "Redis asks clients for a certificate by default; for that, set tls_client_ca_file",
+        ),
+    ];
+    rows.into_iter().filter_map(|(applies, advice)| applies.then_some(advice)).collect()
 }
 
 fn counterpart(name: &str, value: &str, resp: Option<SocketAddr>) -> Option<String> {

@@ -187,4 +187,13 @@ async fn a_redis_conf_is_translated_and_fails_the_check() {
     let said = run(&["check-config", "--config", file.path().to_str().unwrap()], b"").await;
     assert!(said.text().ends_with("2     maxmemory  max_memory = \"2GiB\"\n"), "{}", said.text());
     assert!(said.code == Some(2) && said.stderr.contains("is a redis.conf"), "{}", said.stderr);
+
+    fs::write(&file, "bind 10.0.0.1\nport 0\ntls-port 6380\n").unwrap();
+    let said = run(&["check-config", "--config", file.path().to_str().unwrap()], b"").await;
+    assert!(said.text().contains("10.0.0.1:6380"), "{}", said.text());
+    assert!(
+        said.stderr.contains("noeviction") && said.stderr.contains("tls_client_ca_file"),
+        "{}",
+        said.stderr
+    );
 }
