@@ -37,6 +37,6 @@ impl Client {
     }
 }
 
-async fn all<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
+pub(crate) async fn all<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
     stream::iter(calls).buffered(BATCH_IN_FLIGHT).collect().await
 }

@@ -21,7 +21,6 @@ use crate::contact::Contact;
 use crate::copies::Fetch;
 use crate::course::Course;
 use crate::heard::Heard;
-use crate::link::Watch;
 use crate::load::Loads;
 use crate::retry::{Kind, TagOrigin};
 use crate::span::CallSpan;
@@ -34,7 +33,7 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_membership::ring;
-use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Value, WriterId};
+use shoal_proto::types::{Consistency, Key, Keyspace, Tag, UnixMillis, Value, WriterId};
 use shoal_proto::wire::admin::v1::{StatusRequest, admin_client::AdminClient};
 use shoal_proto::wire::kv::v1::{self as kv, kv_client::KvClient, operation::Op};
 use std::fmt;
@@ -87,15 +86,29 @@ impl Client {
     /// # Errors
     /// [`ClientError::Connect`] when none does, [`ClientError::Unauthenticated`] when one does but asks for another token.
     pub async fn connect(addresses: &[String], config: ClientConfig) -> Result<Self, ClientError> {
+        Self::begin(addresses, config, false).await
+    }
+
+    /// Connects at once, or in the background if it `is_lazy`.
+    pub(crate) async fn begin(
+        addresses: &[String],
+        config: ClientConfig,
+        is_lazy: bool,
+    ) -> Result<Self, ClientError> {
         let seed = seed::choose(config.seed)?;
         let heard = Arc::new(Heard::new(WriterId::client(seed.derive("writer").0)));
         let counters = Arc::new(Counters::default());
         let way = match config.routing {
-            Routing::Contact => Way::Contact(Contact::connect(addresses, &config, heard.clone()).await?),
+            Routing::Contact => {
+                Way::Contact(Contact::connect(addresses, &config, heard.clone(), is_lazy).await?)
+            }
             Routing::Owners => {
                 let (seeds, heard, counters) = (addresses.to_vec(), heard.clone(), counters.clone());
-                let cluster = Cluster::new(seeds, config.clone(), heard, counters, seed);
-                Way::follow(Arc::new(cluster)).await?
+                let cluster = Arc::new(Cluster::new(seeds, config.clone(), heard, counters, seed));
+                let watch = if is_lazy { None } else { follow::connect(&cluster).await? };
+                let (following, gone) = oneshot::channel();
+                tokio::spawn(follow::run(cluster.clone(), watch, gone));
+                Way::Owners { cluster, _following: following }
             }
         };
         let loads = Loads::new(seed);
@@ -146,7 +159,7 @@ impl Client {
                     format_args!("get {}", key.as_bytes().escape_ascii()),
                     Ok("the client's own copy"),
                 );
-                CallSpan::begin("get", self.level(&options)).end(Ok("copy"));
+                CallSpan::begin("get", Keyspace::of(key.as_bytes()), self.level(&options)).end(Ok("copy"));
                 OpenCall::begin(key.as_bytes(), false, || {
                     timeline::request("get", key.as_bytes(), "from the client's own copy", 0)
                 })
@@ -366,7 +379,7 @@ impl Client {
         let request = crate::trace::request(&op);
         let open = OpenCall::begin(&about, writing.is_some(), || timeline::plain_request(&op));
         let (name, _, level) = crate::trace::describe(&op);
-        let mut span = CallSpan::begin(name, level);
+        let mut span = CallSpan::begin(name, Keyspace::of(&about), level);
         let answer = match way {
             Way::Contact(contact) => {
                 let answer = Box::pin(contact.call(op, patience, fetch)).await;
@@ -447,33 +460,6 @@ impl fmt::Debug for Client {
             .field("consistency", consistency)
             .field("session", session)
             .finish_non_exhaustive()
-    }
-}
-
-impl Way {
-    /// Reaches the first of the seeds that answers, and goes on listening to what it says.
-    async fn follow(cluster: Arc<Cluster>) -> Result<Self, ClientError> {
-        let mut attempts = Vec::new();
-        for address in &cluster.seeds {
-            let opened = Watch::open(address, &cluster.manner, &cluster.heard).await;
-            let taken = opened.and_then(|watch| {
-                if let Some(watch) = &watch {
-                    let told = Topology::try_from(watch.first.clone());
-                    cluster.take(told.map_err(|error| error.to_string())?);
-                }
-                Ok(watch)
-            });
-            match taken {
-                Ok(watch) => {
-                    tracing::debug!(address, "connected");
-                    let (following, gone) = oneshot::channel();
-                    tokio::spawn(follow::run(cluster.clone(), watch, gone));
-                    return Ok(Self::Owners { cluster, _following: following });
-                }
-                Err(why) => attempts.push((address.clone(), why)),
-            }
-        }
-        Err(ClientError::unreached(attempts))
     }
 }
 

@@ -14,7 +14,7 @@ use rand::{RngExt as _, rngs::StdRng};
 use shoal_membership::{Budget, Seed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Everything a call needs to find its way.
@@ -27,6 +27,7 @@ pub(crate) struct Cluster {
     pub(crate) seeds: Vec<String>,
     pub(crate) recent_writes: RecentWrites,
     routes: ArcSwap<Routes>,
+    uses_seeds: AtomicBool,
     turn: AtomicUsize,
     // Each is held for a few instructions; never across an await.
     budget: Mutex<Budget>,
@@ -131,6 +132,7 @@ impl Cluster {
         Self {
             recent_writes: RecentWrites::default(),
             routes: ArcSwap::from_pointee(routes),
+            uses_seeds: AtomicBool::new(false),
             turn: AtomicUsize::new(seed.derive("turn").0 as usize),
             budget: Mutex::new(Budget::new(config.in_flight())),
             jitter: Mutex::new(seed.stream("jitter")),
@@ -186,7 +188,10 @@ impl Cluster {
     pub(crate) fn take(&self, told: Topology) -> News {
         let held = self.routes();
         let Topologies { current, previous } = &held.topologies;
-        let news = current.as_ref().map_or(News::Newer, |current| current.compare(&told));
+        let is_replaced =
+            |it: &Topology| it.compare(&told) == News::Foreign && told.cluster_id == self.heard.cluster_id();
+        let current = current.as_ref().filter(|current| !is_replaced(current));
+        let news = current.map_or(News::Newer, |current| current.compare(&told));
         let previous = match news {
             News::Older | News::Foreign => {
                 self.counters.topologies_refused.count();
@@ -208,6 +213,15 @@ impl Cluster {
         news
     }
 
+    /// Whether calls go through the seeds when other nodes fail them. It holds from the next topology on.
+    pub(crate) fn use_seeds(&self, uses_seeds: bool) {
+        if !self.uses_seeds.swap(uses_seeds, Relaxed) && uses_seeds {
+            tracing::warn!(
+                "a node does not answer at the address that it advertises; correct advertise_grpc, or use routing=contact"
+            );
+        }
+    }
+
     /// Forgets the topology from before the last change.
     pub(crate) fn forget_previous(&self) {
         let held = self.routes();
@@ -217,8 +231,14 @@ impl Cluster {
     /// Only ever called by the task that follows the topology, and before it starts.
     fn route(&self, held: &Routes, topologies: Topologies) {
         let Some(current) = &topologies.current else { return };
-        let leaving =
+        let mut others =
             topologies.previous.as_ref().map_or_else(Vec::new, |previous| leaving(previous, current));
+        others.extend(
+            self.seeds
+                .iter()
+                .filter(|_| self.uses_seeds.load(Relaxed))
+                .filter_map(|it| stand_in(current, it)),
+        );
         let mut known: BTreeMap<&str, &Arc<Node>> =
             held.nodes.iter().flatten().map(|node| (node.address.as_str(), node)).collect();
         let mut node = |told: &TopologyNode| {
@@ -229,11 +249,21 @@ impl Cluster {
             };
             (!address.is_empty()).then(|| known.remove(address).cloned().unwrap_or_else(new))
         };
-        let nodes = current.nodes.iter().chain(&leaving).map(&mut node).collect();
-        let router = Router::new(current.clone(), &leaving, self.config.zone.as_deref());
-        let leaders = Router::new(current.clone(), &leaving, None);
+        let nodes = current.nodes.iter().chain(&others).map(&mut node).collect();
+        let router = Router::new(current.clone(), &others, self.config.zone.as_deref());
+        let leaders = Router::new(current.clone(), &others, None);
         self.routes.store(Arc::new(Routes { router, leaders, nodes, topologies, heard: self.heard.clone() }));
     }
+}
+
+/// Any node of `topology`, as it answers at the address of a seed.
+fn stand_in(topology: &Topology, seed: &str) -> Option<TopologyNode> {
+    Some(TopologyNode {
+        grpc_address: seed.into(),
+        live: true,
+        ready: true,
+        ..topology.nodes.first()?.clone()
+    })
 }
 
 /// The nodes of `previous` that can be reached and have no place in `current`.

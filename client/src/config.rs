@@ -38,6 +38,8 @@ pub(crate) const OVERLAP: Duration = Duration::from_secs(10);
 pub(crate) const FOLLOW_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// How long one node's word on the topology is listened to before the next one is asked: it may be cut off.
 pub(crate) const FOLLOW_TURN: Duration = Duration::from_secs(30);
+/// How long none of its nodes must have answered before the client takes another cluster in the place of the known one.
+pub(crate) const GONE: Duration = Duration::from_secs(5);
 /// Probes of a region within the time after which it counts as down.
 pub(crate) const PROBES: u32 = 6;
 /// What that time may be.

@@ -19,16 +19,17 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Connects to the first address that answers.
+    /// Connects to the first address that answers, or leaves that to the first call if it `is_lazy`.
     pub(crate) async fn connect(
         addresses: &[String],
         config: &ClientConfig,
         heard: Arc<Heard>,
+        is_lazy: bool,
     ) -> Result<Self, ClientError> {
         let mut dialler = Dialler::new(addresses.to_vec(), config.into());
-        let link = dialler.dial().await?;
+        let link = if is_lazy { None } else { Some(dialler.dial().await?) };
         let (jobs, queue) = mpsc::channel(QUEUED_CALLS);
-        tokio::spawn(driver::run(dialler, Some(link), queue, heard, None));
+        tokio::spawn(driver::run(dialler, link, queue, heard, None));
         Ok(Self { jobs })
     }
 

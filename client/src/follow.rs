@@ -1,7 +1,9 @@
 //! The task that follows the cluster's topology.
 
+use crate::ClientError;
 use crate::cluster::Cluster;
-use crate::config::{FOLLOW_PAUSE, FOLLOW_TURN, OVERLAP};
+use crate::config::{FOLLOW_PAUSE, FOLLOW_TURN, GONE, OVERLAP};
+use crate::error::Unreached;
 use crate::link::Watch;
 use crate::topology::{News, Topology};
 use shoal_proto::wire::kv::v1::TopologyResponse;
@@ -12,10 +14,44 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tonic::Streaming;
 
+/// Reaches the first of the seeds that answers, and takes over its topology.
+pub(crate) async fn connect(cluster: &Cluster) -> Result<Option<Watch>, ClientError> {
+    let mut attempts = Vec::new();
+    for address in &cluster.seeds {
+        let taken = watch(cluster, address).await.and_then(|watch| {
+            if let Some(watch) = &watch {
+                let told = Topology::try_from(watch.first.clone());
+                cluster.take(told.map_err(|error| error.to_string())?);
+            }
+            Ok(watch)
+        });
+        match taken {
+            Ok(watch) => {
+                tracing::debug!(address, "connected");
+                return Ok(watch);
+            }
+            Err(why) => attempts.push((address.clone(), why)),
+        }
+    }
+    Err(ClientError::unreached(attempts))
+}
+
+/// Asks one node. If that advertises another address, it may be behind a forwarded port, and calls then have to use the seeds.
+async fn watch(cluster: &Cluster, address: &str) -> Result<Option<Watch>, Unreached> {
+    let watch = Watch::open(address, &cluster.manner, &cluster.heard).await?;
+    if let Some(Watch { first, .. }) = &watch
+        && let Some(node) = first.nodes.iter().find(|node| node.node_id == first.node_id)
+        && first.nodes.iter().all(|node| node.grpc_address != address)
+    {
+        cluster.use_seeds(Watch::open(&node.grpc_address, &cluster.manner, &cluster.heard).await.is_err());
+    }
+    Ok(watch)
+}
+
 /// Follows the topology, first on `watch`, then on that of any node that answers, until `gone` ends. What is known stays
 /// known while nobody answers.
 pub(crate) async fn run(cluster: Arc<Cluster>, watch: Option<Watch>, gone: oneshot::Receiver<()>) {
-    let following = Following { cluster, overlap_ends: None, pause: FOLLOW_PAUSE.0, turn: 0 };
+    let following = Following { cluster, overlap_ends: None, pause: FOLLOW_PAUSE.0, turn: 0, silence: None };
     tokio::select! {
         biased;
         // An error, since nothing is ever sent: the last client was dropped.
@@ -31,6 +67,8 @@ struct Following {
     /// How long to wait before the next node is asked.
     pause: Duration,
     turn: usize,
+    /// Since when no node has answered, and the turn at that time.
+    silence: Option<(Instant, usize)>,
 }
 
 impl Following {
@@ -111,13 +149,34 @@ impl Following {
         let candidates = candidates(&self.cluster);
         let address = candidates.get(self.turn % candidates.len().max(1))?;
         self.turn += 1;
-        match Watch::open(address, &self.cluster.manner, &self.cluster.heard).await {
-            Ok(watch) => watch,
+        match watch(&self.cluster, address).await {
+            Ok(watch) => {
+                self.silence = None;
+                watch
+            }
             Err(why) => {
                 tracing::debug!(address, %why, "no topology");
-                None
+                let (since, turn) = *self.silence.get_or_insert((Instant::now(), self.turn));
+                let is_gone = since.elapsed() >= GONE && self.turn - turn >= candidates.len();
+                if is_gone { self.find_successor().await } else { None }
             }
         }
+    }
+
+    /// Follows a seed to the cluster that has been created in the place of the known one.
+    async fn find_successor(&mut self) -> Option<Watch> {
+        let Cluster { seeds, manner, heard, .. } = &*self.cluster;
+        let address = seeds.get(self.turn % seeds.len().max(1))?;
+        let id = Watch::open(address, manner, &heard.blank()).await.ok()??.first.cluster_id;
+        if !heard.admits(id) {
+            tracing::warn!(
+                address,
+                "no known node answers, so the client follows this address to a new cluster"
+            );
+            heard.admit_instead(id);
+        }
+        self.silence = None;
+        watch(&self.cluster, address).await.ok()?
     }
 
     fn forget(&mut self) {

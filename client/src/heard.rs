@@ -71,6 +71,19 @@ impl Heard {
         self.clock.lock().past(self.machine.monotonic(), lag, seen, self.writer)
     }
 
+    /// One that has heard nothing, and admits any cluster.
+    pub(crate) fn blank(&self) -> Self {
+        Self::new(self.writer)
+    }
+
+    pub(crate) fn admit_instead(&self, cluster_id: u64) {
+        self.cluster_id.store(cluster_id, Ordering::Release);
+    }
+
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.cluster_id.load(Ordering::Acquire)
+    }
+
     /// Whether a node of this cluster may be talked to. The first one that has a ring decides which cluster it is;
     /// whoever has no ring belongs to none yet. A cluster that was recovered from it takes its place.
     pub(crate) fn admits(&self, cluster_id: u64) -> bool {

@@ -49,7 +49,7 @@ struct Place {
 enum Standing {
     Member,
     Gateway,
-    /// It was there before the last change and is no more.
+    /// It was there before the last change and is no more, or it is a seed.
     Leaving,
     /// Nobody knows where it is.
     Unknown,

@@ -1,6 +1,7 @@
 //! The `tracing` span of a call, with OpenTelemetry's names for databases. It holds neither key nor value.
 
 use crate::ClientError;
+use shoal_proto::types::Keyspace;
 use shoal_proto::wire::kv::v1 as kv;
 use tracing::field::Empty;
 
@@ -15,7 +16,7 @@ pub(crate) struct CallSpan {
 
 impl CallSpan {
     /// `level` is as on the wire.
-    pub(crate) fn begin(operation: &str, level: i32) -> Self {
+    pub(crate) fn begin(operation: &str, keyspace: Keyspace, level: i32) -> Self {
         let span = tracing::debug_span!(
             target: "shoal_client::spans",
             "shoal",
@@ -24,6 +25,8 @@ impl CallSpan {
             otel.status_code = Empty,
             db.system.name = "shoal",
             db.operation.name = operation,
+            db.namespace = %keyspace.index(),
+            db.response.status_code = Empty,
             server.address = Empty,
             server.port = Empty,
             "error.type" = Empty,
@@ -43,6 +46,14 @@ impl CallSpan {
         if !self.span.is_disabled() {
             address.clone_into(&mut self.node);
         }
+    }
+
+    /// The call was answered with an error that has this code.
+    pub(crate) fn error_reply(&self, code: &str) {
+        self.span
+            .record("otel.status_code", "error")
+            .record("error.type", code)
+            .record("db.response.status_code", code);
     }
 
     pub(crate) fn end(mut self, outcome: Result<&'static str, &ClientError>) {

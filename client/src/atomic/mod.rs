@@ -183,7 +183,9 @@ impl Client {
         self.shared.counters.calls.count();
         let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
         let (name, level) = operation.describe();
-        let (mut span, begun) = (CallSpan::begin(operation.command().unwrap_or(name), level), Instant::now());
+        let mut span =
+            CallSpan::begin(operation.command().unwrap_or(name), operation.keyspace(key.as_bytes()), level);
+        let begun = Instant::now();
         let open = OpenCall::begin(key.as_bytes(), operation.writes(), || {
             timeline::request(name, key.as_bytes(), &operation.show_arguments(), level)
         });
@@ -192,6 +194,7 @@ impl Client {
             Box::pin(attempts::run(self, key.clone(), operation, self.patience(options), &mut span)).await;
         self.shared.counters.latency.record(begun.elapsed());
         let outcome = answer.as_ref().map(O::outcome);
+        answer.iter().filter_map(O::error_code).for_each(|code| span.error_reply(code));
         span.end(outcome);
         open.end(answer.as_ref(), O::show_answer);
         crate::trace::call(format_args!("{name} {}", key.as_bytes().escape_ascii()), outcome);

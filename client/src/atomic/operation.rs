@@ -2,6 +2,7 @@
 
 use crate::{Client, config::MAX_MESSAGE_BYTES, timeline};
 use bytes::Bytes;
+use shoal_proto::types::Keyspace;
 use shoal_proto::wire::atomic::v1::{
     self as atomic, atomic_client::AtomicClient, perform_request, perform_response::Answer,
 };
@@ -44,6 +45,16 @@ pub(crate) trait Operation: Clone {
     /// An answer in one word, for traces.
     fn outcome(_: &Self::Answer) -> &'static str {
         "ok"
+    }
+
+    /// The code of an answer that is an error.
+    fn error_code(_: &Self::Answer) -> Option<&str> {
+        None
+    }
+
+    /// Where it runs.
+    fn keyspace(&self, key: &[u8]) -> Keyspace {
+        Keyspace::of(key)
     }
 
     /// Its arguments, for the simulator's timeline.

@@ -6,7 +6,7 @@ use super::{Cache, Call, Error, ToKey};
 use crate::client::ttl_ms;
 use crate::config::LOADED_TOGETHER;
 use crate::load::{Loader, Loading, Miss};
-use crate::{Found, Key, Value};
+use crate::{Found, Key, Value, batch};
 use std::{collections::BTreeMap, marker::PhantomData, sync::Arc};
 
 impl<C: Codec> Cache<C> {
@@ -69,7 +69,9 @@ impl<C: Codec> Cache<C> {
         // A fill reports no error, so with a bad TTL every call would load unnoticed.
         options.ttl.map(ttl_ms).transpose()?;
         let mut loading = Loading::begin(&self.client, options.ttl, options.call);
-        let reads = self.client.get_many(keys.clone(), &options.call).await;
+        let reads =
+            batch::all(keys.clone().into_iter().map(|key| self.client.get_unless_frozen(key, &options.call)))
+                .await;
         let (mut values, mut misses, mut due) = (Vec::new(), Vec::new(), Vec::new());
         for (index, read) in reads.into_iter().enumerate() {
             if let Ok(Found { value: Some(value), outcome }) = &read

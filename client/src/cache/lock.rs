@@ -1,7 +1,8 @@
 //! A lock that renews itself. One task takes, renews and frees it, so a caller that is cancelled at any point leaves none behind.
 
 use super::{Cache, Call, Error, ToKey};
-use crate::{CallOptions, Client, ClientError, FencingToken, Key, site::Deadline};
+use crate::{CallOptions, Client, ClientError, FencingToken, Key, config::MAX_TIMEOUT, site::Deadline};
+use shoal_membership::{Clock as _, env::SystemClock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -10,7 +11,8 @@ use tracing::Instrument as _;
 /// The shortest and the longest pause between two attempts to take a lock.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 
-/// Holds a lock and renews it. Dropping the guard frees the lock in the background.
+/// Holds a lock and renews it. Dropping the guard frees the lock in the background, so a program that is about to end has to
+/// call [`unlock`](LockGuard::unlock).
 ///
 /// A holder may stall until its lock has expired, so the guarded resource should check the [token](LockGuard::token).
 #[derive(Debug)]
@@ -19,7 +21,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_mi
 pub struct LockGuard {
     token: FencingToken,
     /// Closed once the lock is lost. The keeper frees the lock when this is dropped.
-    expiry: watch::Receiver<Deadline>,
+    expiry: watch::Receiver<Expiry>,
     unlocked: oneshot::Receiver<Result<bool, ClientError>>,
 }
 
@@ -84,6 +86,19 @@ impl LockGuard {
     }
 }
 
+/// When a lock ends. Its clock counts the sleep of this machine, during which the cluster's time goes on.
+#[derive(Debug, Clone, Copy)]
+struct Expiry {
+    since: SystemClock,
+    length: Duration,
+}
+
+impl Expiry {
+    fn left(self) -> Duration {
+        self.length.min(MAX_TIMEOUT).saturating_sub(self.since.monotonic())
+    }
+}
+
 /// The task behind a guard.
 #[derive(Clone)]
 struct Keeper {
@@ -121,7 +136,7 @@ impl Keeper {
     }
 
     /// Renews the lock until it is lost.
-    async fn keep(&self, token: FencingToken, renewed: &watch::Sender<Deadline>) {
+    async fn keep(&self, token: FencingToken, renewed: &watch::Sender<Expiry>) {
         loop {
             let expiry = *renewed.borrow();
             sleep(expiry.left() / 3).await;
@@ -134,7 +149,7 @@ impl Keeper {
     }
 
     /// Tries until the cluster answers. Returns the new expiry, or `None` if the lock is gone.
-    async fn renew(&self, token: FencingToken) -> Option<Deadline> {
+    async fn renew(&self, token: FencingToken) -> Option<Expiry> {
         // A silent node must leave time to ask another one.
         let options = CallOptions { timeout: Some(self.ttl / 2), ..CallOptions::default() };
         loop {
@@ -149,7 +164,7 @@ impl Keeper {
     }
 
     /// How long a request that is sent now holds the lock. The margin is for the clocks of its owners, which differ.
-    fn expiry(&self) -> Deadline {
-        Deadline::after(self.ttl - self.ttl / 10)
+    fn expiry(&self) -> Expiry {
+        Expiry { since: SystemClock::default(), length: self.ttl - self.ttl / 10 }
     }
 }

@@ -54,8 +54,21 @@ impl Cache {
     /// # Errors
     /// [`Error::Url`], and those of [`Client::connect`].
     pub async fn open(url: &str) -> Result<Self, Error> {
+        Self::begin(url, false).await
+    }
+
+    /// The same without waiting for any node, so that a program starts while its cluster is down. Calls fail until a node answers,
+    /// and [`Cache::get_or_load`] runs its loader.
+    ///
+    /// # Errors
+    /// [`Error::Url`].
+    pub async fn open_lazy(url: &str) -> Result<Self, Error> {
+        Self::begin(url, true).await
+    }
+
+    async fn begin(url: &str, is_lazy: bool) -> Result<Self, Error> {
         let url = Url::read(url).map_err(Error::Url)?;
-        let client = Box::pin(Client::connect(&url.addresses, url.config)).await?;
+        let client = Box::pin(Client::begin(&url.addresses, url.config, is_lazy)).await?;
         if let Some(loads) = url.max_loads {
             client.limit_loads(loads.get())?;
         }

@@ -50,7 +50,12 @@ impl Client {
             consistency: self.level(options),
             ..RunRequest::default()
         };
-        let run = Run { row, has_key: first_key.is_some(), request: RunRequest { arguments, ..request } };
+        let run = Run {
+            row,
+            keyspace: Keyspace::of(prefix),
+            has_key: first_key.is_some(),
+            request: RunRequest { arguments, ..request },
+        };
         // Any argument may be a further key, of which the client has a copy.
         let written =
             run.request.arguments.iter().skip(2).filter(|it| run.writes() && it.len() <= MAX_KEY_BYTES);
@@ -73,6 +78,7 @@ impl Client {
 struct Run<'a> {
     /// `None` if the table lacks it. A newer node may know it all the same.
     row: Option<&'a Command>,
+    keyspace: Keyspace,
     has_key: bool,
     request: RunRequest,
 }
@@ -101,6 +107,16 @@ impl Operation for Run<'_> {
         if matches!(reply, Reply::Error(_)) { "refused" } else { "ok" }
     }
 
+    fn error_code(reply: &Reply) -> Option<&str> {
+        let Reply::Error(text) = reply else { return None };
+        // A script may begin its error with data.
+        text.split(' ').next().filter(|word| word.bytes().all(|it| it.is_ascii_uppercase())).or(Some("ERR"))
+    }
+
+    fn keyspace(&self, _: &[u8]) -> Keyspace {
+        self.keyspace
+    }
+
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Reply> {
         let request =
             client.request(RunRequest { deadline_ms: head.deadline_ms, number: head.number, ..self.request });
@@ -124,5 +140,16 @@ impl Operation for ListRequest {
 
     async fn send(self, client: &Client, channel: Channel, _: Head) -> Sent<Vec<Command>> {
         Ok((0, CommandsClient::new(channel).list(client.request(self)).await?.into_inner().commands))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_gets_the_code_of_an_error_and_no_data() {
+        let replies = ["WRONGTYPE Operation", "alice is unknown"].map(|text| Reply::Error(text.into()));
+        assert_eq!(replies.each_ref().map(Run::error_code), [Some("WRONGTYPE"), Some("ERR")]);
     }
 }

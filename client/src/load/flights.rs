@@ -1,8 +1,9 @@
 //! Loads under way: at most one per key.
 
 use super::limit::Limit;
+use super::outage::Outage;
 use super::refresh::{self, LoadTimes};
-use crate::config::{LEASE_QUESTIONS, LEASE_UPDATES, LOADS};
+use crate::config::{LEASE_QUESTIONS, LEASE_UPDATES, LOADS, LONGEST_LEASE};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
@@ -10,9 +11,10 @@ use shoal_membership::Seed;
 use shoal_proto::types::{Key, Value};
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
 
 /// What a load came to: a value, that the source has none, or the error of its `Loader`.
 pub(crate) type Landed = Result<Option<Value>, Arc<dyn Any + Send + Sync>>;
@@ -26,10 +28,13 @@ pub(crate) struct Loads {
     /// Places of those who fill, extend or release one.
     pub(super) updates: Semaphore,
     pub(super) limit: ArcSwap<Limit>,
+    pub(super) outage: Mutex<Outage>,
+    /// Logs that the cluster forbids a key.
+    pub(super) warning: Once,
 }
 
 struct State {
-    flights: BTreeMap<Key, watch::Receiver<Option<Landed>>>,
+    flights: BTreeMap<Key, Passage>,
     /// How many have ended.
     ended: u64,
     took: LoadTimes,
@@ -54,7 +59,12 @@ pub(crate) struct Flight {
 }
 
 /// A place among those who wait for a load.
-pub(crate) struct Passage(watch::Receiver<Option<Landed>>);
+#[derive(Clone)]
+pub(crate) struct Passage {
+    landed: watch::Receiver<Option<Landed>>,
+    /// From then on the loader counts as hung, as it does for other processes.
+    until: Instant,
+}
 
 impl Loads {
     pub(crate) fn new(seed: Seed) -> Self {
@@ -64,20 +74,22 @@ impl Loads {
             questions: Semaphore::new(LEASE_QUESTIONS),
             updates: Semaphore::new(LEASE_UPDATES),
             limit: ArcSwap::default(),
+            outage: Mutex::default(),
+            warning: Once::new(),
         }
     }
 
     /// Joins the load of a key, or begins it.
     pub(crate) fn board(&self, key: &Key) -> Boarding {
         let mut state = self.state.lock();
-        if let Some(flight) = state.flights.get(key) {
-            return Boarding::Join(Passage(flight.clone()));
+        if let Some(passage) = state.flights.get(key).filter(|it| !it.left().is_zero()) {
+            return Boarding::Join(passage.clone());
         }
         if state.flights.len() >= LOADS {
             return Boarding::Full;
         }
         let (landed, flight) = watch::channel(None);
-        state.flights.insert(key.clone(), flight);
+        state.flights.insert(key.clone(), Passage { landed: flight, until: Instant::now() + LONGEST_LEASE });
         Boarding::Lead(Flight { key: key.clone(), state: self.state.clone(), landed })
     }
 
@@ -121,7 +133,7 @@ impl Flight {
 impl Drop for Flight {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        if state.flights.get(&self.key).is_some_and(|it| it.same_channel(&self.landed.subscribe())) {
+        if state.flights.get(&self.key).is_some_and(|it| it.landed.same_channel(&self.landed.subscribe())) {
             state.flights.remove(&self.key);
         }
         state.ended += 1;
@@ -129,15 +141,19 @@ impl Drop for Flight {
 }
 
 impl Passage {
-    /// Waits for the load; `None` when whoever did it has given it up.
+    /// Waits for the load; `None` when whoever did it has given it up, or hangs.
     pub(crate) async fn landed(&mut self) -> Option<Landed> {
-        let landed = self.0.wait_for(Option::is_some).await;
+        let landed = timeout(self.left(), self.landed.wait_for(Option::is_some)).await.ok()?;
         landed.ok().and_then(|landed| landed.clone())
     }
 
     /// Waits until the next caller may load the key.
     pub(crate) async fn ended(mut self) {
-        while self.0.changed().await.is_ok() {}
+        _ = timeout(self.left(), async { while self.landed.changed().await.is_ok() {} }).await;
+    }
+
+    fn left(&self) -> Duration {
+        self.until.saturating_duration_since(Instant::now())
     }
 }
 
@@ -174,6 +190,19 @@ mod tests {
         assert!(passage.landed().await.is_none());
         assert_eq!(loads.ended(), 1);
         assert!(matches!(loads.board(&key(1)), Boarding::Lead(_)));
+    }
+
+    #[tokio::test]
+    async fn a_load_that_hangs_is_taken_over() {
+        let loads = Loads::new(Seed(1));
+        let hung = loads.board(&key(1));
+        loads.state.lock().flights.values_mut().for_each(|it| it.until = Instant::now());
+        let mut passage = loads.state.lock().flights[&key(1)].clone();
+        assert!(passage.landed().await.is_none());
+        passage.ended().await;
+        let Boarding::Lead(_next) = loads.board(&key(1)) else { panic!("it waits for ever") };
+        drop(hung);
+        assert!(matches!(loads.board(&key(1)), Boarding::Join(_)));
     }
 
     #[test]

@@ -295,6 +295,10 @@ impl Loading {
         };
         if let Err(error) = &stored {
             tracing::debug!(%error, "a loaded value was not stored");
+            if matches!(error, ClientError::PermissionDenied(_) | ClientError::Unauthenticated { .. }) {
+                let warn = || tracing::warn!(%error, "a key cannot be cached, so every call runs its loader");
+                client.shared.loads.warning.call_once(warn);
+            }
         }
         // Until here whoever misses joins this load.
         drop(flight);

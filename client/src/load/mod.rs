@@ -9,6 +9,7 @@ mod flights;
 mod lease;
 mod limit;
 mod loading;
+mod outage;
 mod refresh;
 mod wait;
 
@@ -102,7 +103,7 @@ impl Client {
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
         let (mut loading, loader) = (Loading::begin(self, ttl, *options), Once(Some(loader)));
-        let miss = match self.get(key.clone(), options).await {
+        let miss = match self.get_unless_frozen(key.clone(), options).await {
             Ok(Found { value: Some(value), outcome }) => {
                 if let Some(claim) = loading.claim_if_due(0, &key, &outcome) {
                     tokio::spawn(loading.refresh(vec![claim], loader));

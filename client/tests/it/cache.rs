@@ -90,3 +90,12 @@ async fn calls_use_grpc_where_frames_do_not_get_through() {
     cache.set("k", "v").await.unwrap();
     assert_eq!(cache.get("k").await.unwrap().unwrap(), "v");
 }
+
+#[cfg(feature = "serde")]
+#[tokio::test]
+async fn a_typed_handle_keeps_every_bit_of_a_number() -> Result<(), Error> {
+    let numbers = Cache::from(FakeCluster::start_alone().await.connect().await).typed::<f64>("");
+    numbers.set("k", 12.100_000_000_000_001).await?;
+    assert_eq!(numbers.get("k").await?, Some(12.100_000_000_000_001));
+    Ok(())
+}

@@ -8,6 +8,7 @@ mod fake_cluster;
 mod fake_leases;
 mod fake_node;
 mod load;
+mod outages;
 mod pipeline;
 mod reconnect;
 mod released;

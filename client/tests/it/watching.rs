@@ -58,7 +58,9 @@ async fn a_span_tells_how_its_call_went_and_holds_no_data() {
     let cluster = FakeCluster::start_alone().await;
     let cache = Cache::from(cluster.connect().await);
     cache.get("secret").quorum().await.unwrap();
-    check_last_span("db.system.name=shoal db.operation.name=get level=QUORUM attempts=1 outcome=miss");
+    check_last_span(
+        "db.system.name=shoal db.namespace=0 db.operation.name=get level=QUORUM attempts=1 outcome=miss",
+    );
     cache.delete(REFUSED).await.unwrap_err();
     check_last_span("name=delete otel.status_code=error error.type=invalid outcome=failed");
     assert!(cache.get("secret").now_or_never().is_none());
