@@ -42,6 +42,7 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Clients leave a member that has not answered so many. A pause of 1.5 s moves nobody.
 const SILENT: u32 = 17;
+pub(crate) const DOWN_AFTER: Duration = HEARTBEAT.saturating_mul(SILENT);
 /// A member counts as out of reach one heartbeat later: when a node closes its clients, the others already name another.
 const UNREACHED: u32 = SILENT + 1;
 /// How many replaced rosters are remembered, and for how long. Lettuce pauses for up to 30 s before it reconnects.

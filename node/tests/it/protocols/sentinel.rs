@@ -133,8 +133,8 @@ async fn sentinel_names_the_leader_and_announces_death_silence_and_stops() {
 
     let mut subscriber = nodes.subscribe(third).await;
     nodes.running[leader].kill();
-    // The name of the settings, the one that was asked for, and that of the database.
-    for name in ["mymaster", "cache", "db0"] {
+    // The listed names, and the one that was asked for.
+    for name in ["mymaster", "db0", "cache"] {
         subscriber.until(&nodes.switch(name, leader, second)).await;
         subscriber.until("+sdown").await;
     }
@@ -175,7 +175,7 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     })
     .await;
     let other = (master + 1) % 3;
-    let mut early = nodes.hear_everything(other).await;
+    let mut early = nodes.subscribe(other).await;
     nodes.running[master].kill();
     eventually("another is named", async || {
         heir = named(&nodes, other).await.unwrap_or(master);
@@ -324,7 +324,9 @@ async fn the_sentinel_port_describes_masters_serves_no_data_and_changes_nothing(
     for (line, expected) in [
         ("ROLE", "*2\r\n$8\r\nsentinel\r\n"),
         ("INFO", "redis_mode:sentinel"),
-        ("HELLO 3\r\nSENTINEL MASTER db1", "%9\r\n$4\r\nname\r\n$3\r\ndb1"),
+        ("INFO sentinel", "\r\n# Sentinel\r\n"),
+        ("SUBSCRIBE", "-ERR wrong number of arguments"),
+        ("HELLO 3\r\nSENTINEL MASTER db1", "%11\r\n$4\r\nname\r\n$3\r\ndb1"),
         ("SENTINEL REPLICAS mymaster", "*0\r\n"),
         ("SENTINEL CKQUORUM mymaster", "+OK this node reaches 1 of 1 members"),
         (

@@ -128,7 +128,7 @@ impl CommandError {
     }
 
     /// The subcommand of `request` has no form with so many arguments.
-    pub(super) fn arity(request: &Request) -> Self {
+    pub(in crate::frontend::resp) fn arity(request: &Request) -> Self {
         Self::Arity(request.command().map_or("", |row| row.name))
     }
 

@@ -3,7 +3,7 @@
 use super::{Connection, masters};
 use crate::{
     auth::DEFAULT_USER,
-    failover::{Roster, Target},
+    failover::{DOWN_AFTER, Roster, Target},
     frontend::resp::{
         command::{CommandError, Greeting, checked_name, write_hello},
         wire::{
@@ -27,12 +27,12 @@ impl Connection<'_> {
     pub(super) fn answer(&mut self, request: &Request, roster: &Roster, writer: &mut Writer<'_>) -> Answered {
         let (first, second) = (request.argument(1), request.argument(2));
         match (&request.argument(0).to_ascii_uppercase()[..], request.len()) {
-            (b"SENTINEL", _) => return self.sentinel(request, roster, writer),
+            (b"SENTINEL", 2..) => return self.sentinel(request, roster, writer),
             (b"SUBSCRIBE", 2..) => return self.subscribe(request, false, writer),
             (b"PSUBSCRIBE", 2..) => return self.subscribe(request, true, writer),
             (b"UNSUBSCRIBE", _) => self.unsubscribe(request, false, writer),
             (b"PUNSUBSCRIBE", _) => self.unsubscribe(request, true, writer),
-            (b"CLIENT", _) => return self.client(request, writer),
+            (b"CLIENT", 2..) => return self.client(request, writer),
             (b"HELLO", _) => return self.hello(request, writer),
             (b"AUTH", 2) if self.frontend.gate.anonymous().is_some() => return Err(CommandError::NoPassword),
             (b"AUTH", 2) => self.prove(DEFAULT_USER.as_bytes(), first).map(|()| writer.ok())?,
@@ -43,7 +43,7 @@ impl Connection<'_> {
             }
             (b"PING", 1) => writer.simple("PONG"),
             (b"PING" | b"ECHO", 2) => writer.bulk(first),
-            (b"INFO", _) => writer.text(&self.info(roster)),
+            (b"INFO", _) => writer.text(&sections(&self.info(roster), request)),
             (b"ROLE", 1) => {
                 writer.array(2);
                 writer.bulk(b"sentinel");
@@ -53,6 +53,11 @@ impl Connection<'_> {
                 self.is_closing = true;
                 writer.ok();
             }
+            (
+                b"SENTINEL" | b"SUBSCRIBE" | b"PSUBSCRIBE" | b"CLIENT" | b"AUTH" | b"PING" | b"ECHO"
+                | b"ROLE",
+                _,
+            ) => return Err(CommandError::arity(request)),
             _ => return Err(CommandError::unknown(request)),
         }
         Ok(())
@@ -98,6 +103,8 @@ impl Connection<'_> {
                 }
             }
             (b"MYID", 2) => writer.bulk(self.frontend.info.me().redis_id.as_bytes()),
+            (b"HELP", 2) => write_all(writer, &[SUBCOMMANDS]),
+            (b"PENDING-SCRIPTS", 2) => writer.array(0),
             _ => return Err(CommandError::NotOffered(SUBCOMMANDS)),
         }
         Ok(())
@@ -113,11 +120,15 @@ impl Connection<'_> {
     fn describe_master(&self, name: &str, master: &Target, roster: &Roster, writer: &mut Writer<'_>) {
         let (id, members) = (self.frontend.info.redis_id(&master.node), roster.reach.members);
         let (others, quorum) = (members.saturating_sub(1).to_string(), (members / 2 + 1).to_string());
+        let down_after = DOWN_AFTER.as_millis().to_string();
         let more = [
             ("role-reported", "master"),
             ("num-slaves", "0"),
             ("num-other-sentinels", &others),
             ("quorum", &quorum),
+            ("down-after-milliseconds", &down_after),
+            // Nobody is elected.
+            ("config-epoch", "0"),
         ];
         masters::describe(writer, [name, &master.standalone, &id, "master"], &more);
     }
@@ -125,8 +136,13 @@ impl Connection<'_> {
     fn info(&self, roster: &Roster) -> String {
         let (names, version) = (&self.frontend.failover.config.sentinel_names, env!("CARGO_PKG_VERSION"));
         let mut text = format!(
-            "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\nshoal_version:{version}\r\n\r\n\
+            "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\nshoal_version:{version}\r\n\
+             os:{}\r\narch_bits:{}\r\nrun_id:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Clients\r\nconnected_clients:{}\r\n\r\n# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\n",
+            crate::metrics::platform(),
+            usize::BITS,
+            self.frontend.info.me().redis_id,
+            self.frontend.info.stats().uptime_ms / 1000,
             self.frontend.connections.open(),
             names.len(),
         );
@@ -188,7 +204,7 @@ impl Connection<'_> {
     }
 
     fn subscribe(&mut self, request: &Request, is_pattern: bool, writer: &mut Writer<'_>) -> Answered {
-        let heard_everything = self.hears_everything();
+        let before = self.subscriptions();
         for topic in request.arguments().skip(1) {
             let has_room = self.subscriptions() < limits::SENTINEL_SUBSCRIPTIONS;
             if topic.len() > limits::SENTINEL_NAME_BYTES
@@ -199,7 +215,7 @@ impl Connection<'_> {
             self.topics(is_pattern).insert(Bytes::copy_from_slice(topic));
             self.confirm(request, Some(topic), writer);
         }
-        if self.hears_everything() && !heard_everything {
+        if self.subscriptions() > before && relies_on_events(request, is_pattern) {
             self.announce_recent(writer);
         }
         Ok(())
@@ -230,10 +246,24 @@ impl Connection<'_> {
     }
 }
 
+/// Lettuce subscribes so at every sentinel, asks only one, and moves only upon an event.
+fn relies_on_events(subscription: &Request, is_pattern: bool) -> bool {
+    let has = |topic: &str| subscription.arguments().any(|it| it == topic.as_bytes());
+    if is_pattern { has("*") } else { has("+switch-master") && has("+sdown") }
+}
+
 /// Events separate their words by blanks.
 fn is_name(name: &str) -> bool {
     (1..=limits::SENTINEL_NAME_BYTES).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// The sections of `info` that `request` asks for.
+fn sections(info: &str, request: &Request) -> String {
+    let names = |name: &str| request.arguments().skip(1).any(|it| is(it, name));
+    let wants_all = request.len() == 1 || ["all", "default", "everything"].into_iter().any(names);
+    let is_asked = |section: &&str| wants_all || section.split_whitespace().nth(1).is_some_and(names);
+    info.split_inclusive("\r\n\r\n").filter(is_asked).collect()
 }
 
 fn write_all(writer: &mut Writer<'_>, texts: &[impl AsRef<[u8]>]) {

@@ -40,7 +40,7 @@ pub(super) fn has_port(target: &Target) -> bool {
 impl Asker<'_> {
     /// Whether each question may get another answer. ioredis asks once for its only connection. Libraries with a pool close it
     /// whenever the answer changes, so all of them on one host get the same.
-    fn spreads_by_connection(self) -> bool {
+    pub(super) fn spreads_by_connection(self) -> bool {
         self.library.starts_with(b"ioredis")
     }
 

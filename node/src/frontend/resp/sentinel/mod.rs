@@ -195,18 +195,12 @@ impl<'a> Connection<'a> {
         self.library.starts_with(b"redis-py") && self.subscriptions() == 0
     }
 
-    /// Lettuce subscribes so at every sentinel, asks only one, picks its name from the events, and moves only upon one.
-    fn hears_everything(&self) -> bool {
-        self.patterns.contains(&b"*"[..])
-            || (self.channels.contains(&b"+switch-master"[..]) && self.channels.contains(&b"+sdown"[..]))
-    }
-
-    /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so names that
-    /// nobody seems to use go only to those who hear everything.
+    /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so it hears
+    /// of no names that nobody seems to use.
     fn followed_names(&self, roster: &Roster) -> Vec<String> {
-        let mut names = match self.hears_everything() {
-            true => self.listed_names(),
-            false => self.frontend.failover.config.sentinel_names.clone(),
+        let mut names = match self.asker().spreads_by_connection() {
+            false => self.listed_names(),
+            true => self.frontend.failover.config.sentinel_names.clone(),
         };
         let single_slots = roster.owners.keys().copied().map(masters::name_of);
         for name in self.frontend.asked.lock().iter().cloned().chain(single_slots) {
