@@ -338,6 +338,8 @@ pub const PUBSUB_LEASE: Duration = Duration::from_secs(30);
 pub(crate) const PUBSUB_INTEREST_LEASE: Duration = Duration::from_secs(5);
 /// Distinct patterns that the clients of a node subscribe to. Every message is held against each.
 pub const PUBSUB_PATTERNS: usize = 4_096;
+/// The names whose subscribers a node tells the others of. Each of those keeps them.
+pub(crate) const PUBSUB_COUNTS_BYTES: usize = 1024 * 1024;
 /// Bytes of all subscriptions on a node.
 pub const SUBSCRIPTIONS_BYTES: usize = 128 * 1024 * 1024;
 /// Keys of which a leader remembers that clients are blocked on them.

@@ -15,6 +15,12 @@ pub enum Effect {
     Event(KeyEvent, Key),
 }
 
+/// Knows who subscribes, for the reply of `PUBLISH`.
+pub trait Subscribers: std::fmt::Debug + Send + Sync {
+    /// How many subscriptions `message` would reach.
+    fn receivers(&self, message: &Message) -> u64;
+}
+
 /// The effects of one program, in order.
 #[derive(Debug, Clone, Default)]
 pub struct Effects {

@@ -81,13 +81,14 @@ pub fn message(kind: MessageKind, channel: &[u8], payload: &[u8]) -> Result<Mess
     Ok(Message::new(kind, channel, payload))
 }
 
-/// Answers 0, since no subscriber has received the message yet.
+/// Counts those who subscribe now, although they get the message only after the round.
 fn publish(
     workspace: &mut Workspace<'_>,
     arguments: &[Bytes],
     kind: MessageKind,
 ) -> Result<Output, ProgramError> {
     let message = message(kind, &arguments[1], &arguments[2])?;
+    let receivers = workspace.receivers(&message);
     workspace.effects.push(Effect::Message(message))?;
-    Ok(Output::Integer(0))
+    Ok(Output::Integer(receivers.cast_signed()))
 }

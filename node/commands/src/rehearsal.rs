@@ -1,7 +1,11 @@
 //! What a program has made of the leader's own copies while it looked for its keys. A round that finds the same values takes this
 //! result, so that the scripts of job queues run once.
 
-use crate::{Item, Workspace, demand::Demand, effect::Effects};
+use crate::{
+    Item, Workspace,
+    demand::Demand,
+    effect::{Effect, Effects},
+};
 use shoal_proto::types::{Databases, NamedKey, Output};
 
 /// A whole run that has depended on nothing but the values of its keys, its seed and its time.
@@ -45,7 +49,12 @@ impl Rehearsal {
 
     /// Changes `workspace` as a run at the time of the rehearsal would. `None` if such a run could differ.
     pub(crate) fn replay(&self, workspace: &mut Workspace<'_>) -> Option<Output> {
-        let is_alike = workspace.databases == self.databases && !workspace.raises_events;
+        // A rehearsal counts no subscribers.
+        let is_heard =
+            |it: &Effect| matches!(it, Effect::Message(message) if workspace.receivers(message) > 0);
+        let is_alike = workspace.databases == self.databases
+            && !workspace.raises_events
+            && !self.effects.list.iter().any(is_heard);
         let place_of = |it: &Use| {
             let (place, cell) = workspace.declared(&it.named)?;
             is_same(it.before.as_ref(), cell.item.as_ref()).then_some(place)

@@ -5,15 +5,17 @@ use crate::{
     program::call, table::prelude::*, touch::rank,
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamedKey, Output, Program, Tag};
+use shoal_proto::types::{Key, NamedKey, Output, Program, Tag, UnixMillis};
 use std::collections::BTreeMap;
 
 const WATCH: &str = "SHOAL.WATCH";
 const EXEC: &str = "SHOAL.EXEC";
+const CHANGES: &str = "SHOAL.CHANGES";
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::internal(WATCH, -2, Event::NONE, run_watch).flags(READ_ONLY),
     Command::internal(EXEC, -2, Event::NONE, run_exec).flags(DENY_OOM),
+    Command::internal(CHANGES, 1, Event::NONE, run_changes).flags(READ_ONLY),
     Command::node("DISCARD", 1, Handler::Discard)
         .doc("", "Drops the commands since MULTI")
         .flags(TRANSACTION | NO_SCRIPT | ANY_TIME | FAST | ALLOW_BUSY | UNQUEUED),
@@ -122,6 +124,61 @@ pub fn repeated(
         arguments.extend(list);
     }
     Program { keys: vec![named], arguments }
+}
+
+/// Has a program also tell which versions it makes.
+#[derive(Debug, Clone, Copy)]
+pub struct Changes {
+    is_transaction: bool,
+}
+
+/// The name of a key, its new revision, and the expiry of its value if it has one.
+pub type Change = (Bytes, Tag, Option<Option<UnixMillis>>);
+
+impl Changes {
+    /// The program to run instead of `program`; `None` if it would be too large.
+    #[must_use]
+    pub fn ask(program: &Program) -> Option<(Program, Self)> {
+        let (mut asking, is_transaction) = (program.clone(), is_exec(&program.arguments));
+        if !is_transaction {
+            asking.arguments.splice(..0, [EXEC.into(), text(0), text(program.arguments.len())]);
+        }
+        asking.arguments.extend([text(1), CHANGES.into()]);
+        (asking.bytes() <= limits::ATOMIC_BYTES).then_some((asking, Self { is_transaction }))
+    }
+
+    /// Leaves the output of the original program. A leader of an older release tells no changes.
+    pub fn take(self, output: &mut Output) -> Vec<Change> {
+        let Output::Array(outputs) = output else { return Vec::new() };
+        let told = outputs.pop();
+        if !self.is_transaction {
+            *output = outputs.pop().unwrap_or(Output::Nil);
+        }
+        let Some(Output::Array(told)) = told else { return Vec::new() };
+        let change = |told: &[Output]| {
+            let [Output::Bulk(name), Output::Integer(revision), Output::Integer(expiry)] = told else {
+                return None;
+            };
+            let expiry = u64::try_from(*expiry).ok().map(|at| (at > 0).then_some(UnixMillis(at)));
+            Some((name.clone(), Tag::from_bits(revision.cast_unsigned())?, expiry))
+        };
+        told.chunks(3).filter_map(change).collect()
+    }
+}
+
+/// `SHOAL.CHANGES`: the name, revision and expiry of each key that its transaction has changed. 0 is no expiry, and -1 no value.
+fn run_changes(workspace: &mut Workspace<'_>, _: &[Bytes]) -> Result<Output, ProgramError> {
+    let changed = workspace.cells().filter(|(_, cell)| cell.is_changed);
+    let mut outputs = Vec::new();
+    for name in Vec::from_iter(changed.map(|(named, _)| named.name.clone())) {
+        let (revision, expiry) = match workspace.item(&name)?.map(|item| item.expires_at) {
+            Some(expiry) => (workspace.revision(&name)?, expiry.map_or(0, |at| at.0.cast_signed())),
+            None => (workspace.unchanged_through(&name)?, -1),
+        };
+        let revision = revision.map_or(0, Tag::to_bits).cast_signed();
+        outputs.extend([Output::Bulk(name), Output::Integer(revision), Output::Integer(expiry)]);
+    }
+    Ok(Output::Array(outputs))
 }
 
 fn text(number: impl ToString) -> Bytes {

@@ -4,14 +4,16 @@ use crate::{
     NOT_ONE_SLOT, ProgramError,
     acl::Restriction,
     demand::Demand,
-    effect::Effects,
+    effect::{Effects, Subscribers},
     event::Change,
     limits,
     places::{self, Places},
     undeclared::{Findings, Search, Slot},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
+use shoal_proto::types::{
+    Databases, MAX_VALUE_BYTES, Message, NamedKey, Tag, UnixMillis, Value, ValueTooLong,
+};
 use smallvec::SmallVec;
 use std::{fmt, sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -90,6 +92,8 @@ pub struct Workspace<'a> {
     #[doc(hidden)]
     pub effects: Effects,
     #[doc(hidden)]
+    pub subscribers: Option<&'a dyn Subscribers>,
+    #[doc(hidden)]
     pub demand: Demand,
     /// The newest change of any key in the vnode that has left no trace.
     #[doc(hidden)]
@@ -130,11 +134,16 @@ impl<'a> Workspace<'a> {
             output_bytes: limits::ATOMIC_BYTES,
             draws: 0,
             effects: Effects::default(),
+            subscribers: None,
             demand: Demand::default(),
             dropped: None,
             raises_events: false,
             changes: Vec::new(),
         }
+    }
+
+    pub(crate) fn receivers(&self, message: &Message) -> u64 {
+        self.subscribers.map_or(0, |subscribers| subscribers.receivers(message))
     }
 
     /// The cluster's time. It stands still while a program runs.

@@ -178,6 +178,7 @@ impl Node {
         workers.extend([
             Worker::new("load", info.clone().watch(core.shutdown.clone())),
             Worker::new("idle-clients", services.resp.clone().sweep(ended())),
+            Worker::new("listeners", services.resp.clone().inform_peers(ended())),
             Worker::new("redirects", services.resp.clone().follow_owners(ended())),
             Worker::new("scripts", services.resp.clone().inherit_scripts(ended())),
             Worker::new("database-swaps", services.resp.clone().follow_swaps(ended())),

@@ -45,6 +45,7 @@ mod released;
 mod suspects;
 mod swap;
 mod tags;
+mod tracking;
 
 #[expect(deprecated, reason = "programs of the first release use these names")]
 pub use crate::replica::{Look, Shown};

@@ -30,6 +30,7 @@ pub(super) enum Kind {
     RefusedCluster,
     Rebuilding,
     FailedRequests,
+    RefusedCommands,
     OtherSettings,
     Proxied,
     EarlierLoss,
@@ -59,6 +60,7 @@ impl Kind {
             Self::RefusedCluster => "refused_cluster",
             Self::Rebuilding => "rebuilding",
             Self::FailedRequests => "failed_requests",
+            Self::RefusedCommands => "refused_commands",
             Self::OtherSettings => "other_settings",
             Self::Proxied => "proxied",
             Self::EarlierLoss => "earlier_loss",
@@ -84,6 +86,7 @@ impl<'a> Finding<'a> {
         match self.kind {
             Kind::RefusedSecret
             | Kind::RefusedCluster
+            | Kind::RefusedCommands
             | Kind::OtherSettings
             | Kind::Proxied
             | Kind::EarlierLoss => false,
@@ -100,7 +103,8 @@ impl<'a> Finding<'a> {
 
     pub(super) fn is_like(&self, other: &Self) -> bool {
         self.kind == other.kind
-            && (!matches!(self.kind, Kind::Notice | Kind::OtherSettings) || self.problem == other.problem)
+            && (!matches!(self.kind, Kind::Notice | Kind::RefusedCommands | Kind::OtherSettings)
+                || self.problem == other.problem)
     }
 }
 

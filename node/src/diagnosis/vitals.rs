@@ -5,7 +5,7 @@ use super::{
     findings::{Finding, Kind, is_notable, whole_seconds},
     names,
 };
-use shoal_peer::message::Vitals;
+use shoal_peer::message::{RefusedCommands, Vitals};
 use std::time::Duration;
 
 /// Fewer refusals may be an operator's typing errors.
@@ -21,6 +21,7 @@ pub(super) fn findings<'a>(facts: &'a Facts, details: &Details) -> Vec<Finding<'
     let mut findings = Vec::from_iter(facts.nodes.iter().filter_map(|node| crash_loop(node, details)));
     for (node, vitals) in &told {
         findings.extend(refusals(node, vitals).chain(loss(node, vitals)).chain(proxy(node, vitals)));
+        findings.extend(vitals.refused_commands.iter().map(|it| refused_commands(node, it)));
     }
     // A gateway may have other default levels on purpose.
     findings.extend(other_settings(&Vec::from_iter(told.into_iter().filter(|(node, _)| node.is_member))));
@@ -73,6 +74,13 @@ fn refusals<'a>(node: &'a Node, vitals: &Vitals) -> impl Iterator<Item = Finding
     notable.map(move |(kind, (count, _), what, remedy)| {
         Finding::new(kind, node, format!("has just turned away {count} {what}"), remedy)
     })
+}
+
+/// Some libraries provoke one to learn what they talk to, so it degrades nothing.
+fn refused_commands<'a>(node: &'a Node, refused: &RefusedCommands) -> Finding<'a> {
+    let RefusedCommands { count, reason, remedy, last, ago } = refused;
+    let problem = format!("refused {last} {} ago, for {reason}; {count} so far", whole_seconds(*ago));
+    Finding::new(Kind::RefusedCommands, node, problem, remedy)
 }
 
 /// The requests that have failed before a coordinator counted them.

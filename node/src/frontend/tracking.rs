@@ -1,7 +1,16 @@
 //! Tells RESP and gRPC clients that keep copies of keys when these change.
 //!
-//! A copy is as fresh as a read at ONE of this node, in whose memory the key must have changed before the client is told. A node
-//! hears nothing of keys that it does not own: whoever reads one is told at once that it has changed.
+//! A copy is as fresh as a read at ONE of this node, in whose memory the key must have changed before the client is told.
+//!
+//! - `remote` has their owners track the keys that this node does not own, and `sessions` is the owners' side.
+//! - `own_writes` keeps a client from hearing of its own changes.
+
+mod own_writes;
+mod remote;
+mod sessions;
+
+pub(super) use own_writes::{Mark, OwnWrites};
+pub(super) use remote::RemoteTracker;
 
 use crate::limits;
 use bytes::Bytes;
@@ -11,11 +20,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 use tokio::sync::Notify;
+use tokio_util::sync::DropGuard;
 
 /// Parts of the table of readers, each with a lock of its own.
 const PARTS: usize = 64;
@@ -40,10 +50,35 @@ pub(super) struct Tracking {
     /// The number of the connection.
     client: u64,
     inbox: Arc<dyn Inbox>,
+    /// It has read keys that only other nodes hear of.
+    relies_on_peers: AtomicBool,
+    /// With `NOLOOP`: the inbox, and what ends its task.
+    own_writes: OnceLock<(Arc<OwnWrites>, DropGuard)>,
+}
+
+impl Tracking {
+    pub(super) fn own_writes(&self) -> Option<&OwnWrites> {
+        self.own_writes.get().map(|(own, _)| &**own)
+    }
+
+    /// Whether it is told of this stored key without having read it.
+    pub(super) fn follows(&self, key: &[u8]) -> bool {
+        let Mode::Prefixes(prefixes) = &self.mode else { return false };
+        prefixes.is_empty() || prefixes.iter().any(|prefix| Keyspace::name_of(key).starts_with(prefix))
+    }
+
+    /// Takes the place of the same client's earlier tracking, whose copies it may still have.
+    pub(super) fn succeed(&self, earlier: &Self) {
+        self.relies_on_peers.store(earlier.relies_on_peers.load(Relaxed), Relaxed);
+        if earlier.own_writes().is_some_and(OwnWrites::may_withhold) {
+            self.inbox.all_changed();
+        }
+    }
 }
 
 /// Keeps changes until the frontend passes them on to their client. It may be called under a lock of the store.
 pub(super) trait Inbox: Debug + Send + Sync {
+    /// Notes a change of a stored key.
     fn changed(&self, key: &[u8]);
 
     /// Notes that any key may have changed.
@@ -109,7 +144,7 @@ impl Inbox for KeyInbox {
     }
 }
 
-/// Tracks keys for a gRPC client, until it is dropped.
+/// Tracks keys for a gRPC client or another node, until it is dropped.
 pub(super) struct Invalidations {
     tracker: Arc<Tracker>,
     tracking: Arc<Tracking>,
@@ -173,7 +208,13 @@ impl Default for Tracker {
 impl Tracker {
     /// From now on the client is told of changes.
     pub(super) fn begin(&self, client: u64, mode: Mode, inbox: Arc<dyn Inbox>) -> Arc<Tracking> {
-        let tracking = Arc::new(Tracking { mode, client, inbox });
+        let tracking = Arc::new(Tracking {
+            mode,
+            client,
+            inbox,
+            relies_on_peers: false.into(),
+            own_writes: OnceLock::new(),
+        });
         let known = Arc::downgrade(&tracking);
         match tracking.mode {
             Mode::Prefixes(_) => self.followers.write().push(known),
@@ -185,6 +226,9 @@ impl Tracker {
 
     /// The client is about to read this key, of whose changes the store tells by `hash`, if it does.
     pub(super) fn reads(&self, tracking: &Tracking, hash: Option<u64>, key: &[u8]) {
+        if matches!(tracking.mode, Mode::Prefixes(_)) {
+            return;
+        }
         let is_noted = hash.is_some_and(|hash| {
             let mut read = self.part(hash).lock();
             let note = (hash, tracking.client);
@@ -195,7 +239,7 @@ impl Tracker {
             has_room
         });
         if !is_noted {
-            tracking.inbox.changed(Keyspace::name_of(key));
+            tracking.refuse(key);
         }
     }
 
@@ -241,14 +285,16 @@ impl Tracker {
 
     /// Tells all who keep copies to drop them.
     pub(super) fn all_changed(&self) {
+        self.all().iter().for_each(|tracking| tracking.inbox.all_changed());
+    }
+
+    fn all(&self) -> Vec<Arc<Tracking>> {
         let (followers, readers) = (self.followers.read(), self.readers.read());
-        let all = followers.iter().chain(readers.values()).filter_map(Weak::upgrade);
-        all.for_each(|tracking| tracking.inbox.all_changed());
+        followers.iter().chain(readers.values()).filter_map(Weak::upgrade).collect()
     }
 
     /// Tells who keeps copies that a key has changed. As in Redis, the message names no database.
     pub fn changed(&self, hash: u64, key: &[u8]) {
-        let key = Keyspace::name_of(key);
         let clients = self.take_readers(hash);
         if !clients.is_empty() {
             let readers = self.readers.read();
@@ -256,8 +302,7 @@ impl Tracker {
             readers.for_each(|tracking| tracking.inbox.changed(key));
         }
         for tracking in self.followers.read().iter().filter_map(Weak::upgrade) {
-            let Mode::Prefixes(prefixes) = &tracking.mode else { continue };
-            if prefixes.is_empty() || prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            if tracking.follows(key) {
                 tracking.inbox.changed(key);
             }
         }

@@ -107,6 +107,10 @@ fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
             .value(parts.resp.subscriptions()),
         Family::gauge("resp_blocked_clients", "Clients that wait in a blocking command")
             .value(parts.resp.blocked()),
+        parts.resp.refusals.counts().into_iter().fold(
+            Family::counter("resp_refusals", "Commands refused that one Redis would have run"),
+            |family, (reason, count)| family.labelled(vec![("reason", reason.to_owned())], count),
+        ),
     ]
 }
 

@@ -60,6 +60,7 @@ impl NodeFacts {
             restarts: pulse.incidents.restarts(),
             proxied,
             settings,
+            refused_commands: self.parts.resp.refusals.recent(),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Delivers for Bus {
     }
 
     fn answer(&self, peer: &NodeId, request: &Request) -> Option<Reply> {
-        let Request::SetInterest(call) = request else { return self.audience.get()?.answer(request) };
+        let Request::SetInterest(call) = request else { return self.audience.get()?.answer(peer, request) };
         self.audiences.write().hear(peer, call, Instant::now());
         Some(Reply::SetInterest(()))
     }

@@ -21,12 +21,13 @@ use futures::future::join_all;
 use inbox::Inbox;
 use outbox::Outbox;
 use parking_lot::{Mutex, RwLock};
-use shoal_commands::effect::Effect;
+use shoal_commands::effect::{Effect, Subscribers};
 use shoal_membership::Cluster;
 use shoal_peer::message::{Call, Reply, Request};
 use shoal_proto::types::{Message, MessageKind, NodeId};
 use std::{
     collections::BTreeSet,
+    fmt,
     sync::{Arc, OnceLock, atomic::AtomicU32},
     time::Duration,
 };
@@ -37,13 +38,18 @@ pub(crate) trait Audience: Send + Sync {
     /// Returns how many subscriptions have received `message`. It may run under a lock of the store.
     fn deliver(&self, message: &Message) -> usize;
 
+    /// How many subscriptions on all nodes `message` would reach.
+    fn receivers(&self, _message: &Message) -> u64 {
+        0
+    }
+
     /// The channels that they may subscribe to.
     fn interest(&self) -> Interest {
         Interest::all()
     }
 
     /// Answers what another node [asks](Bus::ask_all) about them.
-    fn answer(&self, _request: &Request) -> Option<Reply> {
+    fn answer(&self, _peer: &NodeId, _request: &Request) -> Option<Reply> {
         None
     }
 }
@@ -66,6 +72,18 @@ pub(crate) struct Bus {
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
     awaited: Box<wake::Awaited>,
+}
+
+impl fmt::Debug for Bus {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Bus")
+    }
+}
+
+impl Subscribers for Bus {
+    fn receivers(&self, message: &Message) -> u64 {
+        self.audience.get().map_or(0, |audience| audience.receivers(message))
+    }
 }
 
 impl Bus {

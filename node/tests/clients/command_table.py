@@ -12,7 +12,7 @@ import servers
 NO_PATTERNS = "Shoal has no patterns in BY and GET, which name further keys in Redis"
 ONLY_REDIS = "Shoal has the options of streams that Redis and Valkey share"
 STATED = {
-    ("client|tracking", "tokens"): "Shoal refuses NOLOOP and REDIRECT",
+    ("client|tracking", "tokens"): "Shoal refuses REDIRECT",
     ("cluster|slot-stats", "tokens"): "Shoal has one metric, KEY-COUNT",
     ("debug", "tokens"): "Shoal has only SLEEP",
     ("hotkeys|get", "arity"): "Shoal takes COUNT",

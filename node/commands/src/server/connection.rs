@@ -100,7 +100,7 @@ const CLIENT: &[Command] = &[
         .flags(CONNECTION | NO_SCRIPT | ANY_TIME),
     Command::node("CLIENT|TRACKING", -3, Handler::Client)
         .doc(
-            "ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT]",
+            "ON|OFF [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
             "Sends invalidations for the keys that this connection reads, or for prefixes",
         )
         .flags(CONNECTION | NO_SCRIPT | ANY_TIME),

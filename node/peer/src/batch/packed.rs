@@ -10,7 +10,7 @@ use super::{
 use crate::{
     message::{
         Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, PopularKey, Progress,
-        Refetched, Standing, Symptoms, Vitals, Walk,
+        Refetched, RefusedCommands, Standing, Symptoms, Vitals, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -200,8 +200,9 @@ structs! {
     Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
     Vitals {
         connections, refused_connections, evicted_connections, failed_handshakes, failed_logins, forbidden_requests, over_quota,
-        loss, restarts, proxied, settings
+        loss, restarts, proxied, settings, refused_commands
     }
+    RefusedCommands { count, reason, remedy, last, ago }
 }
 
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));

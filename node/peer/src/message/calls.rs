@@ -9,7 +9,7 @@ use crate::{
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Version, Vnode};
+use shoal_proto::types::{Key, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Version, Vnode};
 use std::{sync::Arc, time::Duration};
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -147,6 +147,12 @@ calls! {
     22 SetInterest { number: u64, channels: Bytes, renews_lease: bool } -> ();
     /// Tells the node that the record of this epoch removes it on purpose, so that it does not join again by itself.
     23 Decommission { epoch: u64 } -> ();
+    /// Has an owner report the next change of each key. The reply names its session; another one has forgotten the earlier keys.
+    24 Track { keys: Vec<Key> } -> u64;
+    /// Reports those changes; `None` if any key may have changed.
+    25 Invalidate { keys: Option<Vec<Bytes>> } -> ();
+    /// Tells how many subscribers some names have at the caller. Call 0 begins anew, and the reply is false after a gap.
+    26 SetSubscribers { number: u64, counts: Vec<((Subscription, Bytes), u64)> } -> bool;
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;
@@ -202,7 +208,7 @@ calls! {
 }
 
 /// What clients subscribe to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subscription {
     /// `SUBSCRIBE`
     Channel,

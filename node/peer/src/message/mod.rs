@@ -14,7 +14,9 @@ mod walks;
 pub use calls::*;
 pub use claims::{Claim, Grant};
 pub use popular::{HashedKey, PopularKey, Refetched};
-pub use replies::{Absent, Capacity, LastUse, OldValue, Period, Progress, Standing, Symptoms, Vitals};
+pub use replies::{
+    Absent, Capacity, LastUse, OldValue, Period, Progress, RefusedCommands, Standing, Symptoms, Vitals,
+};
 pub use walks::{Changes, Entries, Walk};
 
 use crate::batch::Packed;

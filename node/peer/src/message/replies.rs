@@ -126,6 +126,23 @@ pub struct Vitals {
     pub proxied: Vec<NodeId>,
     /// The names and values of its settings that all members should share.
     pub settings: Vec<(String, String)>,
+    /// What it has lately refused although one Redis would not.
+    pub refused_commands: Vec<RefusedCommands>,
+}
+
+/// The commands that a node has refused for one reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RefusedCommands {
+    /// How many, since its start.
+    pub count: u64,
+    /// In words for an operator.
+    pub reason: String,
+    /// What avoids them.
+    pub remedy: String,
+    /// The last command, and its client.
+    pub last: String,
+    /// The time since then.
+    pub ago: Duration,
 }
 
 /// The requests that a node has coordinated within a few seconds.

@@ -745,6 +745,7 @@ impl Driver {
             time_limit: None,
             must_be_brief: false,
             raises_events: !self.leader.bus.events().is_empty(),
+            subscribers: Some(self.leader.bus.clone()),
             databases: local.cluster.databases(),
             room: Room::new(local, self.leader.quotas.get()),
             dropped: local.acceptor().newest_dropped(view, terms.vnode, keys),

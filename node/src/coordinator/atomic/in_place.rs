@@ -282,8 +282,9 @@ impl Leader {
 
     /// Runs `call` on a thread that serves clients. `None` if it needs a round.
     #[inline]
-    fn run_briefly(&self, call: &Call, workspace: &mut Workspace<'_>) -> Option<Decision> {
+    fn run_briefly<'a>(&'a self, call: &Call, workspace: &mut Workspace<'a>) -> Option<Decision> {
         workspace.must_be_brief = true;
+        workspace.subscribers = Some(&*self.bus);
         workspace.raises_events = !self.bus.events().is_empty();
         workspace.databases = self.replicas.local.cluster.databases();
         let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));

@@ -281,10 +281,11 @@ impl Coordinator {
         self.know_time(deadline).await?;
         let (now, ballot) = (self.now(), self.new_tag(&self.cluster.view(), None)?);
         let left = deadline.saturating_duration_since(Instant::now());
-        let call = program::Call::new(program);
+        let (call, bus) = (program::Call::new(program), self.bus.clone());
         let output = self.leader.compute(call.is_slow(), left, move |time_limit| {
             let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
             workspace.time_limit = time_limit;
+            workspace.subscribers = Some(&*bus);
             (call.run(&mut workspace), workspace.wanted_key().cloned(), workspace.effects.list)
         });
         let output = tokio::time::timeout(left, output).await;

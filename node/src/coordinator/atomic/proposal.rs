@@ -12,6 +12,7 @@ use crate::{
 };
 use shoal_commands::{
     Cell, Item, TimeLimit, Workspace,
+    effect::Subscribers,
     program::{self, Call},
 };
 use shoal_proto::types::{
@@ -36,6 +37,7 @@ pub(super) struct Circumstances {
     /// The operations run on the driver's thread. The round ends before a slow one that takes long, or comes after the time limit.
     pub(super) must_be_brief: bool,
     pub(super) raises_events: bool,
+    pub(super) subscribers: Option<Arc<dyn Subscribers>>,
     pub(super) databases: Databases,
     pub(super) room: Option<Room>,
     /// The newest change in the vnode of which the leader has dropped every trace.
@@ -227,10 +229,12 @@ impl Draft<'_> {
         });
         let Circumstances { now, ref time_limit, raises_events, databases, .. } = self.circumstances;
         let ballot = self.evidence.ballot.tag;
+        let subscribers = program.finds_keys().then(|| self.circumstances.subscribers.clone()).flatten();
         let mut workspace = Workspace::new(&program.keys, now, ballot, |_| cells.next().unwrap_or_default());
         workspace.time_limit = time_limit.clone();
         workspace.must_be_brief = must_be_brief;
         workspace.raises_events = raises_events;
+        workspace.subscribers = subscribers.as_deref();
         workspace.databases = databases;
         workspace.dropped = self.circumstances.dropped;
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));

@@ -139,6 +139,10 @@ impl Clients {
         self.all.lock().get(&number).map(|client| client.seen.lock().session.caller()).unwrap_or_default()
     }
 
+    pub(super) fn count_where(&self, meant: impl Fn(&Session) -> bool) -> usize {
+        self.all.lock().values().filter(|client| meant(&client.seen.lock().session)).count()
+    }
+
     /// Lets the client go that has this number, if there is one.
     pub(super) fn kill(&self, number: u64) {
         let client = self.all.lock().get(&number).cloned();

@@ -5,6 +5,7 @@
 //!
 //! `socket` fills the `input` and drains the `replies`. In between it gives `commands` a turn, which takes each request down the
 //! `fast_path` or has `requests` prepare it. `order` says when a command must wait, and `news` adds what the client has not asked for.
+//! `tracking` notes what a client with a cache reads and writes.
 
 mod commands;
 mod fast_path;
@@ -15,6 +16,7 @@ mod replies;
 mod requests;
 mod socket;
 mod timeout;
+mod tracking;
 
 pub(super) use socket::until;
 

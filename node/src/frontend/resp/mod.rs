@@ -56,7 +56,7 @@ pub use wire::parser::{Parsed, Parser, ProtocolError, TooLarge};
 pub use wire::request::Request;
 pub use wire::writer::{Protocol, Writer};
 
-use super::{Authorizer, Dispatcher};
+use super::{Authorizer, Dispatcher, tracking::RemoteTracker};
 pub use super::{Backend, tracking::Tracker};
 use crate::{
     admin::ClusterInfo,
@@ -101,6 +101,8 @@ pub struct RespFrontend {
     buffers: Buffers,
     clients: Clients,
     tracker: Arc<Tracker>,
+    /// Without it, only the keys of this node are tracked.
+    remote: Option<Arc<RemoteTracker>>,
     subscriptions: Arc<Subscriptions>,
     waiters: Arc<Waiters>,
     /// Without it, messages stay within this frontend.
@@ -140,6 +142,7 @@ pub struct RespCounters {
     bytes_written: crate::metrics::ThreadCounter,
     subscriptions: AtomicU64,
     blocked: AtomicU64,
+    pub(crate) refusals: stats::refusals::Refusals,
 }
 
 impl RespCounters {
@@ -176,7 +179,11 @@ impl RespFrontend {
         let dispatcher = released::dispatcher_of(&*backend);
         let buffers =
             dispatcher.as_ref().map_or_else(|| Buffers::new(live.clone()), |it| it.buffers().clone());
+        let tracker = Arc::<Tracker>::default();
+        let remote =
+            |it: &Dispatcher| RemoteTracker::new(tracker.clone(), it.coordinator.clone(), live.clone());
         Self {
+            remote: dispatcher.as_ref().map(remote).map(Arc::new),
             log: dispatcher.as_ref().map(Dispatcher::log).cloned().unwrap_or_default(),
             dispatcher,
             backend,
@@ -192,7 +199,7 @@ impl RespFrontend {
             live,
             clients: Clients::new(buffers.resp().clone()),
             buffers,
-            tracker: Arc::default(),
+            tracker,
             stats: CommandStats::default(),
             rates: Mutex::default(),
             peak_memory: Mutex::default(),
@@ -259,6 +266,17 @@ impl RespFrontend {
             () = shutdown => {}
             () = idle_clients => {}
             _ = futures::future::join(blocked_clients, self.follow_leaders()) => {}
+        }
+    }
+
+    /// Tells the other nodes what this one's clients subscribe to, and that they still track keys, until `shutdown` completes.
+    pub(crate) async fn inform_peers(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
+        let (Some(bus), Some(remote)) = (&self.bus, &self.remote) else { return shutdown.await };
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = self.subscriptions.counts.share(bus) => {}
+            () = remote.send_heartbeats() => {}
         }
     }
 

@@ -305,6 +305,16 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(event.map(|()| Done::Parts(Vec::new())).boxed());
     }
 
+    /// Starts a single read that was admitted, and that has to follow `event`. No batch may be open.
+    pub(super) fn read_after(&mut self, event: BoxFuture<'a, ()>, plan: Plan, now: UnixMillis) {
+        self.start_with(plan, now, |pipeline, command, terms| {
+            pipeline.note(&command, &terms);
+            let read = pipeline.run_one(command, terms, pipeline.running.is_empty());
+            pipeline.running.push_back(event.then(|()| read).boxed());
+            None
+        });
+    }
+
     /// Starts a blocking command. Only while nothing is under way.
     pub(super) fn block(&mut self, blocking: Blocking) {
         self.about_all = true;

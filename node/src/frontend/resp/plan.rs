@@ -52,6 +52,8 @@ pub(super) struct Terms {
     pub(super) may_overtake: bool,
     /// The program may compute for milliseconds.
     pub(super) is_slow: bool,
+    /// Other nodes have been asked to track its keys. What they report has to follow its answer.
+    pub(super) is_tracked_by_owners: bool,
     /// What an ordinary database would do. It stands in for such an operation whose values or answer turn out too large.
     pub(super) plain: Option<Box<Plan>>,
     /// The command's name.
@@ -122,6 +124,7 @@ impl Plan {
             is_ordered: false,
             may_overtake: false,
             is_slow: false,
+            is_tracked_by_owners: false,
             plain: None,
             name: "",
         };

@@ -44,7 +44,7 @@ pub(super) fn answer(subscriptions: &Subscriptions, scripts: &Scripts, request: 
     })
 }
 
-fn kind(subscription: Subscription) -> Kind {
+pub(super) fn kind(subscription: Subscription) -> Kind {
     match subscription {
         Subscription::Channel => Kind::Channel,
         Subscription::Pattern => Kind::Pattern,

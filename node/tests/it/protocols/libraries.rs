@@ -15,7 +15,9 @@ async fn probes_get_the_answers_that_libraries_expect() {
     check(client, "INCR n; WAIT 0 0; CLUSTER REPLICAS id", "1; 0; []").await;
     let info = ask(client, "INFO").await;
     assert!(
-        ["\nos:", "used_memory_peak:", "connected_slaves:0"].iter().all(|it| info.contains(it)),
+        ["\nos:", "run_id:", "used_memory_peak_perc:", "connected_slaves:0"]
+            .iter()
+            .all(|it| info.contains(it)),
         "{info}"
     );
 }
@@ -74,4 +76,42 @@ async fn a_push_does_not_wait_for_later_requests() {
         replies += 1;
     }
     assert!(replies < LATER / 2, "{replies} replies have come first");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_takes_a_level_and_counts_the_subscribers_of_all_nodes() {
+    const SCRIPT: &str = "return(redis.call('PUBLISH','news','x'))";
+    let (cluster, mut subscribers) = (start(3, &[]).await, Vec::new());
+    for (node, line) in ["SUBSCRIBE news\r\n", "SUBSCRIBE news\r\n", "PSUBSCRIBE n*\r\n"].iter().enumerate() {
+        subscribers.push(Raw::connect(cluster.resp(node)).await);
+        subscribers[node].send(line.as_bytes()).await;
+    }
+    // Only this node has the script.
+    ask(&mut cluster.connect(1).await, &format!("EVAL {SCRIPT} 0")).await;
+    let (client, digest) = (&mut cluster.connect(0).await, "aa6d36ff20798dfeff9365338821564fcd497ae0");
+    for count in ["3", "2", "1", "0"] {
+        for (level, keys) in [("QUORUM", "1 a"), ("ONE", "1 b"), ("DEFAULT", "0")] {
+            let line = format!("CL {level} EVALSHA {digest} {keys}");
+            eventually(&line, async || ask(client, &line).await == count).await;
+        }
+        subscribers.pop();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_diagnosis_names_the_refusals_that_one_redis_would_not_give() {
+    let cluster = start(2, &[]).await;
+    let client = &mut cluster.connect(1).await;
+    check(client, "CLIENT SETNAME watchdog", "OK").await;
+    refused(client, "EVAL return 2 a b", "same slot").await;
+    refused(client, "EVAL return(redis.call('GET','b')) 1 a", "another hash slot").await;
+    refused(client, "INCRBY a x", "not an integer").await;
+    assert_eq!(cluster.metric(1, "shoal_resp_refusals_total{reason=\"cross_slot\"}"), 2);
+    eventually("another node tells of them", async || {
+        let causes = format!("{:?}", cluster.info(0).diagnosis().await.unwrap().causes);
+        ["EVAL from 127.0.0.1:", "(watchdog)", "2 so far", "--single-slot"]
+            .iter()
+            .all(|it| causes.contains(it))
+    })
+    .await;
 }

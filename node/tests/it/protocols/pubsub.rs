@@ -72,7 +72,7 @@ async fn messages_and_events_reach_another_node_once() {
         publisher.ask(r#"EVAL "redis.call('publish','c','undone') redis.call('get','other')" 1 k"#).await;
     assert!(undone.starts_with("ERR"), "{undone}");
     for keys in ["1 k", "0"] {
-        publisher.check(&format!(r#"EVAL "return redis.call('publish','c','{keys}')" {keys}"#), "0").await;
+        publisher.check(&format!(r#"EVAL "redis.call('publish','c','{keys}') return 7" {keys}"#), "7").await;
         assert_eq!(subscriber.next().await, format!("message c {keys}"));
     }
 

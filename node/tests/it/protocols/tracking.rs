@@ -3,12 +3,12 @@
 use crate::{
     members::processes::Processes,
     support::{
-        cluster::{TestCluster, connect, eventually},
+        cluster::{TestCluster, ask, connect, eventually, for_edits},
         raw::{Raw, command},
     },
 };
 use redis::AsyncCommands as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Greets in RESP3, and asks to be told of changes.
 async fn tracking(cluster: &TestCluster, node: usize, options: &[&[u8]]) -> Raw {
@@ -148,9 +148,10 @@ async fn what_a_client_chooses_it_is_told_of_and_nothing_else() {
     assert!(refused.contains("HELLO 3"), "{refused}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_owns_nothing_lets_nobody_keep_copies() {
+/// Node 0 is the only member, and node 1 a gateway.
+async fn with_gateway() -> TestCluster {
     let mut cluster = TestCluster::prepare(2, |config| {
+        for_edits(config);
         config.seeds.truncate(1);
         config.replicas = 1;
     });
@@ -158,11 +159,88 @@ async fn a_node_that_owns_nothing_lets_nobody_keep_copies() {
         cluster.start_node(node).await;
     }
     cluster.wait_ready().await;
+    for node in 0..2 {
+        let client = cluster.connect(node).await;
+        eventually("the owner answers", async || ask::<()>(&client, "CL ALL SET ready 1").await.is_ok())
+            .await;
+    }
+    cluster
+}
+
+/// Sends `commands`, and returns the keys that are invalidated until all are answered.
+async fn run(client: &mut Raw, commands: &str) -> Vec<String> {
+    client.send(format!("{}\r\nPING\r\n", commands.replace("; ", "\r\n")).as_bytes()).await;
+    let mut keys = Vec::new();
+    loop {
+        match &*client.line().await {
+            "+PONG" => return keys,
+            ">2" => keys.extend(changed_keys(client).await),
+            line => assert!(!line.starts_with('-'), "{commands}: {line}"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gateway_tracks_keys_through_their_owner() {
+    let mut cluster = with_gateway().await;
+    let other = cluster.connect(0).await;
     let mut client = tracking(&cluster, 1, &[]).await;
-    eventually("the node knows the ring", async || cluster.info(1).status().epoch > 0).await;
-    assert_eq!(client.ask(&[b"SET", b"k", b"v"]).await, "+OK");
-    assert_eq!(read(&mut client, "k").await, "v");
-    assert_eq!(changed(&mut client).await, ["k"]);
+    assert!(
+        run(&mut client, "GET a; HLEN b; MGET c d; MULTI; PTTL e; GET e; EXEC; GET own").await.is_empty()
+    );
+    for key in ["e", "d", "c", "b", "a"] {
+        ask::<()>(&other, &format!("SET {key} 1")).await.unwrap();
+        assert_eq!(changed(&mut client).await, [key]);
+    }
+    assert_eq!(client.ask(&[b"SET", b"own", b"1"]).await, "+OK");
+    assert_eq!(run(&mut client, "GET a").await, ["own"]);
+
+    let mut follower = tracking(&cluster, 1, &[b"BCAST", b"PREFIX", b"user:"]).await;
+    assert!(run(&mut follower, "SELECT 2; GET user:1").await.is_empty());
+    for line in ["SELECT 2", "SET user:1 new"] {
+        ask::<()>(&other, line).await.unwrap();
+    }
+    assert_eq!(changed(&mut follower).await, ["user:1"]);
+
+    cluster.kill_node(0).await;
+    assert!(changed(&mut client).await.is_empty(), "any key may have changed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_noloop_a_client_hears_only_of_the_changes_of_others() {
+    let cluster = with_gateway().await;
+    let other = cluster.connect(0).await;
+    let writes = [
+        "SET @ 2",
+        "MSET @ 2 @x 2",
+        "DEL @",
+        "EXPIRE @ 1000",
+        "INCR @; INCR @",
+        "GETDEL @",
+        "MULTI; INCR @; EXPIRE @ 1000; EXEC",
+        "EVAL \"return redis.call('PEXPIRE', KEYS[1], 900000)\" 1 @",
+    ];
+    for node in 0..2 {
+        let mut client = tracking(&cluster, node, &[b"NOLOOP"]).await;
+        assert_eq!(client.ask(&[b"INCRBY", &[node as u8], b"7"]).await, ":7");
+        // One change may be told twice.
+        let mut told = BTreeSet::new();
+        for (number, write) in writes.iter().enumerate() {
+            let [key, later] = ["own", "later"].map(|name| format!("{name}{node}{number}"));
+            ask::<()>(&other, &format!("MSET {key} 1 {later} 1")).await.unwrap();
+            // A write that changes nothing has the key checked too, and after the first.
+            let commands = format!("MGET @ {later}; {write}; SETNX {later} 2").replace('@', &key);
+            assert!(run(&mut client, &commands).await.iter().all(|it| told.contains(it)), "{write}");
+            for key in [later, key] {
+                ask::<()>(&other, &format!("INCR {key}")).await.unwrap();
+                let mut new = Vec::new();
+                while new.is_empty() {
+                    new.extend(changed(&mut client).await.into_iter().filter(|it| told.insert(it.clone())));
+                }
+                assert_eq!(new, [key], "{write}");
+            }
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

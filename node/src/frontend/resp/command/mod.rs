@@ -115,7 +115,8 @@ fn try_prepare(
         options.consistency = consistency::level(&request)?;
         request.skip(2);
         row = permitted(frontend, session, &request)?;
-        if !row.route.takes_level() {
+        let is_script = matches!(row.route, Route::Node(Handler::Eval | Handler::EvalSha | Handler::FCall));
+        if !row.route.takes_level() && !is_script {
             return Err(CommandError::NoLevel(row.head));
         }
     }
@@ -198,10 +199,21 @@ pub(super) fn has_level(request: &Request) -> bool {
     request.len() > 2 && request.command().is_some_and(|row| matches!(row.route, Route::Node(Handler::Level)))
 }
 
+/// The digest of the script that `request` calls, behind a level too.
+#[inline]
+pub(super) fn script_digest(request: &Request) -> Option<&[u8]> {
+    let (row, at) = behind_level(request);
+    (row?.route == Route::Node(Handler::EvalSha) && request.len() > at + 2).then(|| request.argument(at + 1))
+}
+
+/// The row of the command that `request` runs, and the place of its name.
+fn behind_level(request: &Request) -> (Option<Row>, usize) {
+    if has_level(request) { (table::get(request.argument(2)), 2) } else { (request.command(), 0) }
+}
+
 /// The command that `request` runs, behind a level too, and the key that follows its name. Each is empty if there is none.
 pub(super) fn name_and_key(request: &Request) -> (&'static str, &[u8]) {
-    let (row, at) =
-        if has_level(request) { (table::get(request.argument(2)), 2) } else { (request.command(), 0) };
+    let (row, at) = behind_level(request);
     match row.filter(|row| row.is_offered()) {
         Some(row) if row.keys.first == 1 => (row.head, request.argument(at + 1)),
         row => (row.map_or("", |row| row.head), &[]),

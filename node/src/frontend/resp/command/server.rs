@@ -145,6 +145,7 @@ fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Line
         ("arch_bits", usize::BITS.to_string()),
         ("io_uring", if frontend.has_io_uring { "yes" } else { "no" }.into()),
         ("node_id", status.me.to_string()),
+        ("run_id", frontend.info.me().redis_id),
         ("availability_zone", me.map(|me| me.info.zone.clone()).unwrap_or_default()),
         ("tcp_port", frontend.port(*mode).to_string()),
         ("server_time_usec", (frontend.backend.now().0 * 1000).to_string()),
@@ -158,6 +159,7 @@ fn client_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
         ("connected_clients", frontend.counters.connections.open().to_string()),
         ("maxclients", frontend.live.max_clients().to_string()),
         ("blocked_clients", frontend.counters.blocked().to_string()),
+        ("tracking_clients", frontend.clients.count_where(|it| it.tracking.is_some()).to_string()),
         ("pubsub_clients", frontend.subscriptions.clients().to_string()),
     ]
 }
@@ -169,6 +171,7 @@ fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
         ("used_memory_human", human(stats.bytes)),
         ("used_memory_peak", peak.to_string()),
         ("used_memory_peak_human", human(peak)),
+        ("used_memory_peak_perc", percent(stats.bytes, peak)),
         ("maxmemory", stats.max_bytes.to_string()),
         ("maxmemory_human", human(stats.max_bytes)),
         ("maxmemory_policy", frontend.live.redis_policy().into()),
@@ -176,6 +179,7 @@ fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     ];
     if let Some(values) = frontend.info.value_bytes() {
         lines.push(("used_memory_dataset", values.to_string()));
+        lines.push(("used_memory_dataset_perc", percent(values, stats.bytes)));
         lines.push(("used_memory_overhead", stats.bytes.saturating_sub(values).to_string()));
     }
     if let Some(resident) = frontend.info.resident_bytes() {
@@ -185,6 +189,10 @@ fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
         lines.push(("mem_fragmentation_ratio", format!("{ratio:.2}")));
     }
     lines
+}
+
+fn percent(part: u64, whole: u64) -> String {
+    format!("{:.2}%", 100.0 * part as f64 / whole.max(1) as f64)
 }
 
 /// Bytes as Redis abbreviates them.
@@ -201,9 +209,17 @@ fn human(bytes: u64) -> String {
 
 /// A running node neither reads nor writes data on disk.
 fn persistence_lines(_: &Facts<'_>) -> Lines {
-    ["loading", "rdb_bgsave_in_progress", "aof_enabled", "aof_rewrite_in_progress"]
-        .map(|field| (field, "0".into()))
-        .into()
+    [
+        "loading",
+        "async_loading",
+        "rdb_bgsave_in_progress",
+        "rdb_saves",
+        "aof_enabled",
+        "aof_rewrite_in_progress",
+        "aof_rewrite_scheduled",
+    ]
+    .map(|field| (field, "0".into()))
+    .into()
 }
 
 fn cpu_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
@@ -246,7 +262,11 @@ fn replication_lines(facts: &Facts<'_>) -> Lines {
             ("master_link_status", "up".into()),
         ],
     };
-    lines.push(("connected_slaves", "0".into()));
+    // No node has a stream of replication, and `ROLE` tells the same offset.
+    lines.extend(
+        ["connected_slaves", "master_repl_offset", "repl_backlog_active"].map(|field| (field, "0".into())),
+    );
+    lines.push(("master_failover_state", "no-failover".into()));
     lines
 }
 

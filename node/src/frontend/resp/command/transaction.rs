@@ -18,6 +18,7 @@ use crate::{
             RespFrontend,
             plan::{Plan, answer::Answer},
             session::Session,
+            stats::refusals::Reason,
             transaction::{Phase, Question, Transaction},
             wire::{request::Request, writer::Protocol},
         },
@@ -144,6 +145,9 @@ pub(in crate::frontend::resp) fn tell_output(
 ) -> Result<(), CommandError> {
     let mut output = context.transaction.outputs.pop_front().flatten();
     let (name, _) = name_and_key(request);
+    if let Some(reason) = output.as_ref().and_then(Reason::of_output) {
+        context.frontend.counters.refusals.note(reason, name, context.session);
+    }
     if name == dump::NAME {
         output = output.map(|it| dump::in_format(it, context.frontend.live.dump_format()));
     }

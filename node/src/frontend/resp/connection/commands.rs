@@ -11,15 +11,15 @@ use crate::{
             plan::{Plan, answer::Answer},
             released,
             session::Replies,
-            stats::command_stats::Meter,
+            stats::{command_stats::Meter, refusals::Reason},
             transaction::Phase,
             wire::{request::Request, writer::Writer},
         },
-        tracking::Mode,
     },
     limits,
     metrics::{Ending, Refused},
 };
+use bytes::Bytes;
 use futures::{FutureExt as _, TryFutureExt as _};
 use shoal_commands::dump::WITH_EXPIRY;
 use shoal_proto::types::{Output, UnixMicros, UnixMillis};
@@ -130,6 +130,12 @@ impl Connection<'_> {
                     self.waiting = Some(prepared);
                     break Turn::Wait;
                 }
+                Prepared::Plan(plan) if self.needs_owners(&plan) => {
+                    self.waiting = self.ask_owners(plan, now).map(Prepared::Plan);
+                    if self.waiting.is_some() {
+                        break Turn::Wait;
+                    }
+                }
                 Prepared::Plan(plan) if self.admits(&plan) => {
                     let is_dump = plan.terms.name == WITH_EXPIRY;
                     let slow_bytes =
@@ -185,8 +191,9 @@ impl Connection<'_> {
     }
 
     /// Whether `plan` may start beside the commands under way.
-    fn admits(&self, plan: &Plan) -> bool {
+    pub(super) fn admits(&self, plan: &Plan) -> bool {
         match self.session.transaction {
+            _ if self.runs_one_by_one() => self.pipeline.is_empty(),
             Phase::Running => self.pipeline.admits_in_order(plan),
             _ if plan.terms.is_ordered => self.pipeline.admits_in_order(plan),
             _ => self.pipeline.admits(plan),
@@ -195,15 +202,13 @@ impl Connection<'_> {
 
     /// Starts a plan that was admitted. Returns its answer if that is known at once.
     #[inline]
-    fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
+    fn start(&mut self, mut plan: Plan, now: UnixMillis) -> Option<Answer> {
         if !self.pipeline.joins_edit(&plan) {
             plan.commands().iter().for_each(|command| self.order.written.note(command));
         }
         self.pipeline.note_last(plan.commands().first());
-        if plan.tracked {
-            self.track(&plan);
-        } else if self.session.tracking.as_ref().is_some_and(|it| matches!(it.mode, Mode::Prefixes(_))) {
-            self.bypass_copies(&plan);
+        if self.session.tracking.is_some() {
+            self.track(&mut plan);
         }
         match self.dispatcher {
             Some(dispatcher) => self.pipeline.start(dispatcher, plan, now),
@@ -245,7 +250,16 @@ impl Connection<'_> {
         };
         let mut ending = Ending::Left;
         if let Err(error) = result {
-            context.writer.error(&error.text());
+            let text = error.text();
+            context.writer.error(&text);
+            if let Some(reason) = Reason::of(&error, &text) {
+                let name = if let CommandError::Refused { name, .. } = error {
+                    name
+                } else {
+                    context.session.command
+                };
+                self.frontend.counters.refusals.note(reason, name, context.session);
+            }
             self.wrong_passwords += u32::from(error == CommandError::WrongPassword);
             let too_often = self.wrong_passwords >= limits::WRONG_PASSWORDS;
             if error.ends_connection() || too_often {
@@ -275,7 +289,8 @@ impl Connection<'_> {
     }
 
     fn fetch_script(&mut self, request: Request) {
-        self.pipeline.wait_until(self.frontend.fetch_scripts(vec![request.shared(1)]).boxed());
+        let digests = Vec::from_iter(command::script_digest(&request).map(Bytes::copy_from_slice));
+        self.pipeline.wait_until(self.frontend.fetch_scripts(digests).boxed());
         self.waiting = Some(Prepared::Fetched(request));
     }
 

@@ -2,19 +2,14 @@
 
 use super::Connection;
 use crate::{
-    frontend::resp::command::is_strict,
-    frontend::{
-        Command,
-        resp::{
-            plan::Plan,
-            transaction::Phase,
-            wire::writer::{Protocol, Writer},
-        },
+    frontend::resp::{
+        command::{Prepared, is_strict},
+        transaction::Phase,
+        wire::writer::{Protocol, Writer},
     },
     limits,
     metrics::Ending,
 };
-use shoal_commands::program;
 
 impl Connection<'_> {
     /// Tells the client what it has not asked for, once all it has asked for is answered: what it was told to forget it must
@@ -53,33 +48,11 @@ impl Connection<'_> {
         }
     }
 
-    /// Notes what the client is about to read: of what changes from now on it is told.
-    pub(super) fn track(&self, plan: &Plan) {
-        let Some(tracking) = &self.session.tracking else { return };
-        let plain = plan
-            .commands()
-            .iter()
-            .filter(|command| command.is_read() && plan.any_program().is_none())
-            .filter_map(Command::key);
-        let atomic =
-            plan.any_program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
-        for key in plain.chain(atomic.map(|named| &named.key)) {
-            self.frontend.tracker.reads(tracking, self.frontend.backend.hears_of(key), key.as_bytes());
-        }
-    }
-
-    /// A client that follows prefixes may have heard of a change from an owner, and would keep an older copy for ever.
-    pub(super) fn bypass_copies(&self, plan: &Plan) {
-        let named = plan.any_program().into_iter().flat_map(|it| &it.keys).map(|named| &named.key);
-        for key in plan.commands().iter().filter_map(Command::key).chain(named) {
-            self.frontend.backend.drop_copy(key);
-        }
-    }
-
     /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
     pub(super) fn is_between_replies(&self) -> bool {
         (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
             && !self.outbox.has_kept()
+            && !matches!(&self.waiting, Some(Prepared::Plan(plan)) if plan.terms.is_tracked_by_owners)
             && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
             && self.outbox.output.len() < limits::RESP_CHUNK_BYTES
     }

@@ -7,6 +7,7 @@ use crate::{
         error_map::{resp_error, resp_error_with_names},
         resp::{
             plan::{answer::Answer, slices},
+            stats::refusals::Reason,
             transaction::Phase,
             wire::{output::Output, writer::Writer},
         },
@@ -91,6 +92,9 @@ impl Connection<'_> {
                 return;
             }
         }
+        if let Some(reason) = Reason::of_answer(&answer) {
+            self.note_refusal(reason, &answer);
+        }
         match answer {
             Answer::Encoded(replies) if self.outbox.output.is_empty() => {
                 self.outbox.output.encoded = replies.into()
@@ -98,6 +102,14 @@ impl Connection<'_> {
             Answer::Error(error) => self.write_failure(&error),
             answer => answer.write(&mut Writer::new(&mut self.outbox.output, self.session.protocol)),
         }
+    }
+
+    #[cold]
+    fn note_refusal(&self, reason: Reason, answer: &Answer) {
+        let is_last =
+            self.pipeline.is_empty() && self.waiting.is_none() && !matches!(answer, Answer::Each(_));
+        let name = if is_last { self.session.command } else { "a pipelined command" };
+        self.frontend.counters.refusals.note(reason, name, &self.session);
     }
 
     #[cold]

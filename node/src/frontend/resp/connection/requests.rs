@@ -13,7 +13,6 @@ use crate::frontend::resp::{
     },
 };
 use bytes::Buf as _;
-use shoal_commands::table::{Handler, Route};
 use shoal_proto::types::UnixMillis;
 
 impl Connection<'_> {
@@ -43,10 +42,8 @@ impl Connection<'_> {
     /// Whether `request` calls a script that only other nodes may have.
     #[inline]
     fn lacks_script(&self, request: &Request) -> bool {
-        request.command().is_some_and(|row| matches!(row.route, Route::Node(Handler::EvalSha)))
-            && self.session.identity.is_some()
-            && request.len() > 2
-            && self.frontend.scripts.source(request.argument(1)).is_none()
+        self.session.identity.is_some()
+            && command::script_digest(request).is_some_and(|it| self.frontend.scripts.source(it).is_none())
     }
 
     /// Prepares a request for whose script the other nodes have been asked.

@@ -1,41 +1,67 @@
 //! Joins the frontend to the message bus.
 
-use super::subscriptions::Subscriptions;
+use super::{counts::PeerCounts, subscriptions::Subscriptions};
 use crate::{
     failover::Failover,
-    frontend::resp::{RespFrontend, blocking::waiters::Waiters, questions, scripts::Scripts},
+    frontend::{
+        resp::{RespFrontend, blocking::waiters::Waiters, questions, scripts::Scripts},
+        tracking::RemoteTracker,
+    },
     pubsub::{Audience, Bus, Interest},
 };
-use shoal_peer::message::{Reply, Request};
-use shoal_proto::types::{Message, MessageKind};
-use std::sync::Arc;
+use shoal_peer::message::{Reply, Request, Subscription};
+use shoal_proto::types::{Message, MessageKind, NodeId};
+use std::sync::{Arc, Weak};
+use tokio::time::Instant;
 
 /// The clients that wait for messages.
-struct Listeners(Arc<Subscriptions>, Arc<Waiters>, Arc<Scripts>, Option<Arc<Failover>>);
+struct Listeners {
+    subscriptions: Arc<Subscriptions>,
+    waiters: Arc<Waiters>,
+    scripts: Arc<Scripts>,
+    failover: Option<Arc<Failover>>,
+    /// It holds the bus.
+    remote: Weak<RemoteTracker>,
+    elsewhere: PeerCounts,
+}
 
 impl Audience for Listeners {
     fn deliver(&self, message: &Message) -> usize {
-        let Self(subscriptions, waiters, ..) = self;
         if message.kind != MessageKind::WakeUp {
-            return subscriptions.deliver(message);
+            return self.subscriptions.deliver(message);
         }
-        waiters.wake(&message.channel);
+        self.waiters.wake(&message.channel);
         0
     }
 
-    fn interest(&self) -> Interest {
-        self.0.interest()
+    fn receivers(&self, Message { kind, channel, .. }: &Message) -> u64 {
+        let kind =
+            if *kind == MessageKind::Sharded { Subscription::ShardChannel } else { Subscription::Channel };
+        let here = self.subscriptions.receivers(questions::kind(kind), channel) as u64;
+        here + self.elsewhere.receivers(kind, channel, Instant::now())
     }
 
-    fn answer(&self, request: &Request) -> Option<Reply> {
-        if let Request::GetStanding(_) = request {
-            return Some(Reply::GetStanding(self.3.as_ref()?.standing()));
-        }
-        Some(match questions::answer(&self.0, &self.2, request)? {
-            Reply::ListTopics(names) => {
-                Reply::ListTopics(names.filter(|names| questions::fit_a_message(names)))
+    fn interest(&self) -> Interest {
+        self.subscriptions.interest()
+    }
+
+    fn answer(&self, peer: &NodeId, request: &Request) -> Option<Reply> {
+        Some(match request {
+            Request::GetStanding(_) => Reply::GetStanding(self.failover.as_ref()?.standing()),
+            Request::SetSubscribers(call) => {
+                Reply::SetSubscribers(self.elsewhere.hear(peer, call, Instant::now()))
             }
-            reply => reply,
+            Request::Track(call) => Reply::Track(self.remote.upgrade()?.track_for(peer, &call.keys)),
+            Request::Invalidate(call) => {
+                self.remote.upgrade()?.invalidate(call.keys.as_deref());
+                Reply::Invalidate(())
+            }
+            _ => match questions::answer(&self.subscriptions, &self.scripts, request)? {
+                Reply::ListTopics(names) => {
+                    Reply::ListTopics(names.filter(|names| questions::fit_a_message(names)))
+                }
+                reply => reply,
+            },
         })
     }
 }
@@ -43,12 +69,14 @@ impl Audience for Listeners {
 impl RespFrontend {
     /// The same frontend, whose clients exchange messages with those of other nodes.
     pub(crate) fn with_bus(self, bus: Arc<Bus>) -> Self {
-        bus.serve(Arc::new(Listeners(
-            self.subscriptions.clone(),
-            self.waiters.clone(),
-            self.scripts.clone(),
-            self.failover.clone(),
-        )));
+        bus.serve(Arc::new(Listeners {
+            subscriptions: self.subscriptions.clone(),
+            waiters: self.waiters.clone(),
+            scripts: self.scripts.clone(),
+            failover: self.failover.clone(),
+            remote: self.remote.as_ref().map(Arc::downgrade).unwrap_or_default(),
+            elsewhere: PeerCounts::default(),
+        }));
         Self { bus: Some(bus), ..self }
     }
 

@@ -7,7 +7,7 @@ use crate::frontend::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use shoal_proto::types::Message;
+use shoal_proto::types::{Keyspace, Message};
 use std::collections::VecDeque;
 use tokio::sync::Notify;
 
@@ -34,7 +34,7 @@ impl Inbox for News {
     fn changed(&self, key: &[u8]) {
         let mut waiting = self.waiting.lock();
         let (commands, bytes) = (waiting.commands.len(), waiting.command_bytes);
-        waiting.changed.insert_beside(key, commands, bytes);
+        waiting.changed.insert_beside(Keyspace::name_of(key), commands, bytes);
         drop(waiting);
         self.arrived.notify_one();
     }

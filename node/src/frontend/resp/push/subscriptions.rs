@@ -1,6 +1,6 @@
 //! Which clients of this node subscribe to what.
 
-use super::news::News;
+use super::{counts::OwnCounts, news::News};
 use crate::{coordinator::Account, frontend::resp::RespCounters, limits, operations::Glob, pubsub::Interest};
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -25,6 +25,7 @@ pub(in crate::frontend::resp) struct Subscriptions {
     counters: Arc<RespCounters>,
     /// Counts each payload once, however many subscribers wait for it.
     memory: Account,
+    pub(in crate::frontend::resp) counts: OwnCounts,
 }
 
 #[derive(Default)]
@@ -43,7 +44,7 @@ struct Topic {
 
 impl Subscriptions {
     pub(in crate::frontend::resp) fn new(counters: Arc<RespCounters>, memory: Account) -> Self {
-        Self { table: RwLock::default(), counters, memory }
+        Self { table: RwLock::default(), counters, memory, counts: OwnCounts::default() }
     }
 
     /// Returns whether the subscription is new, or which limit refuses it.
@@ -73,7 +74,9 @@ impl Subscriptions {
             pattern: is_pattern.then(|| Box::new(Glob::new(&name))),
             subscribers: BTreeMap::new(),
         };
-        topics.entry(name.clone()).or_insert_with(topic).subscribers.insert(client, news.clone());
+        let subscribers = &mut topics.entry(name.clone()).or_insert_with(topic).subscribers;
+        subscribers.insert(client, news.clone());
+        self.counts.set(kind, &name, subscribers.len());
         clients.entry(client).or_default()[kind as usize].insert(name);
         self.counters.subscriptions.fetch_add(1, Relaxed);
         Ok(true)
@@ -88,6 +91,7 @@ impl Subscriptions {
             return false;
         }
         topic.subscribers.remove(&client);
+        self.counts.set(kind, name, topic.subscribers.len());
         if topic.subscribers.is_empty() {
             topics.remove(name);
         }

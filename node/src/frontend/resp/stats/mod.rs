@@ -5,4 +5,5 @@
 
 pub(super) mod command_stats;
 pub(super) mod logging;
+pub(super) mod refusals;
 pub(super) mod since_reset;

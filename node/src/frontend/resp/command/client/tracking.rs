@@ -16,10 +16,10 @@ use crate::{
 };
 use bytes::Bytes;
 
-/// `CLIENT TRACKING ON [BCAST] [PREFIX prefix ...] [OPTIN | OPTOUT]`, or `OFF`
+/// `CLIENT TRACKING ON [BCAST] [PREFIX prefix ...] [OPTIN | OPTOUT] [NOLOOP]`, or `OFF`
 pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, session, writer, .. } = context;
-    let mode = mode(request)?;
+    let (mode, skips_own) = options(request)?;
     if !switch(request.argument(2))? {
         session.tracking = None;
         writer.ok();
@@ -36,7 +36,13 @@ pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(
     };
     let news = session.news.get_or_insert_default().clone();
     // What was told of so far is, without a gap.
-    session.tracking = Some(frontend.tracker.begin(session.id, mode, news));
+    let tracking = match &frontend.remote {
+        _ if !skips_own => frontend.tracker.begin(session.id, mode, news),
+        Some(remote) => remote.clone().begin_without_own(session.id, mode, news),
+        None => return Err(CommandError::NotOffered("this backend does not offer NOLOOP")),
+    };
+    session.tracking.iter().for_each(|earlier| tracking.succeed(earlier));
+    session.tracking = Some(tracking);
     writer.ok();
     Ok(())
 }
@@ -56,9 +62,10 @@ fn joined(before: &[Bytes], added: Vec<Bytes>) -> Result<Vec<Bytes>, CommandErro
     Ok(all)
 }
 
-fn mode(request: &Request) -> Result<Mode, CommandError> {
+/// The mode, and whether there is `NOLOOP`.
+fn options(request: &Request) -> Result<(Mode, bool), CommandError> {
     let (mut prefixes, mut follows, mut chosen) = (Vec::new(), false, None);
-    let mut at = 3;
+    let (mut at, mut skips_own) = (3, false);
     while at < request.len() {
         match request.argument(at) {
             option if is(option, "BCAST") => follows = true,
@@ -71,11 +78,7 @@ fn mode(request: &Request) -> Result<Mode, CommandError> {
             option if is(option, "OPTIN") || is(option, "OPTOUT") => {
                 return Err(CommandError::NotOffered("You can't specify both OPTIN mode and OPTOUT mode"));
             }
-            option if is(option, "NOLOOP") => {
-                return Err(CommandError::NotOffered(
-                    "whose write changed a key is not known where the change is told",
-                ));
-            }
+            option if is(option, "NOLOOP") => skips_own = true,
             option if is(option, "REDIRECT") => {
                 return Err(CommandError::NotOffered(
                     "clients are told of changes on the connection that tracks",
@@ -86,12 +89,12 @@ fn mode(request: &Request) -> Result<Mode, CommandError> {
         at += 1;
     }
     match (follows, chosen) {
-        (true, None) => Ok(Mode::Prefixes(prefixes)),
+        (true, None) => Ok((Mode::Prefixes(prefixes), skips_own)),
         (true, Some(_)) => Err(CommandError::NotOffered("OPTIN and OPTOUT are not compatible with BCAST")),
         (false, _) if !prefixes.is_empty() => {
             Err(CommandError::NotOffered("PREFIX option requires BCAST mode to be enabled"))
         }
-        (false, chosen) => Ok(chosen.unwrap_or(Mode::Reads)),
+        (false, chosen) => Ok((chosen.unwrap_or(Mode::Reads), skips_own)),
     }
 }
 
@@ -136,6 +139,8 @@ pub(super) fn info(context: &mut Context<'_>) {
             Some(Mode::OptOut) => (&["on", "optout"], &[]),
             Some(Mode::Prefixes(prefixes)) => (&["on", "bcast"], prefixes),
         };
+    let skips_own = session.tracking.as_ref().is_some_and(|it| it.own_writes().is_some());
+    let flags = [flags, skips_own.then_some("noloop").as_slice()].concat();
     writer.map(3);
     writer.bulk(b"flags");
     writer.set(flags.len());

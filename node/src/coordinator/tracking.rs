@@ -1,0 +1,26 @@
+//! What the tracking of clients' copies needs to know about keys.
+
+use super::{Coordinator, Job, RequestOptions};
+use shoal_proto::types::{Consistency, Key, NodeId, Version};
+
+impl Coordinator {
+    /// The hash that [`Self::hears_of`] would tell if this node owned `key`.
+    pub(crate) fn tracking_hash(&self, key: &Key) -> u64 {
+        self.replicas.local.hash(&self.cluster.view(), key)
+    }
+
+    /// The owners that may answer a read of `key`.
+    pub(crate) fn answering_owners(&self, key: &Key) -> Vec<NodeId> {
+        let view = self.cluster.view();
+        let owners = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owners(vnode));
+        let answering =
+            owners.filter(|owner| view.member(**owner).live || self.replicas.can_ask(&view, **owner));
+        answering.map(|owner| view.member(*owner).node_id.clone()).collect()
+    }
+
+    /// The newest version of `key` among a quorum; `None` without one.
+    pub(crate) async fn newest_version(&self, key: Key) -> Option<Version> {
+        let options = RequestOptions { consistency: Some(Consistency::Quorum), ..RequestOptions::default() };
+        self.run(key, Job::Version, &options).await.found(0).ok()?.version
+    }
+}
