@@ -159,9 +159,6 @@ fn shards(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
     let live = live_nodes(info);
     let mut ranges = ranges(info, &live);
     ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
-    let is_ready = |node: &NodeStatus| node.info.ready;
-    let ready: BTreeSet<NodeId> =
-        info.status().nodes.into_iter().filter(is_ready).map(|node| node.info.node_id).collect();
     let mut shards: BTreeMap<Vec<&str>, Vec<&SlotRange>> = BTreeMap::new();
     for range in &ranges {
         shards
@@ -182,11 +179,8 @@ fn shards(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
         writer.bulk(b"nodes");
         writer.array(owners.len());
         for (place, owner) in owners.iter().enumerate() {
-            let health = match (live.contains(&owner.node_id), ready.contains(&owner.node_id)) {
-                (true, true) => "online",
-                (true, false) => "loading",
-                (false, _) => "fail",
-            };
+            // A node that rebuilds serves any key, and go-redis would send nothing to one that is `loading`.
+            let health = if live.contains(&owner.node_id) { "online" } else { "fail" };
             shard_node(owner, place == 0, health, writer);
         }
     }
