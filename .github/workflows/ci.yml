@@ -27,6 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The last release is built from its commit.
           fetch-depth: 0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       # It installs Redis 8.8 and cargo-deny.
@@ -73,12 +74,14 @@ jobs:
       matrix:
         runner: [macos-15, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo check --locked --package shoal-node
+      - run: cargo check --locked --workspace --all-targets
       - run: cargo check --locked --package shoal-node --no-default-features
+      # macOS allows 256 open files by default.
+      - run: ulimit -n 10000 && cargo test --locked --workspace --no-fail-fast
 
   advisories:
     runs-on: ubuntu-24.04

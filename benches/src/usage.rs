@@ -1,11 +1,7 @@
 //! What a process or a thread has used.
 
-use procfs::{
-    ProcError, WithCurrentSystemInfo as _,
-    process::{Process, Task},
-};
 use rustix::time::{ClockId, Timespec, clock_gettime};
-use std::time::Duration;
+use std::{fs, io, time::Duration};
 
 /// Processor time of this thread: what it did, however often others had the processor meanwhile.
 #[must_use]
@@ -16,23 +12,25 @@ pub fn thread_time() -> Duration {
 /// Resident memory of a process, this one unless told otherwise, in bytes.
 ///
 /// # Errors
-/// When there is no such process.
-pub fn resident(process: Option<u32>) -> Result<u64, ProcError> {
-    let process = match process {
-        Some(id) => Process::new(id.try_into().unwrap_or(i32::MAX))?,
-        None => Process::myself()?,
-    };
-    Ok(process.stat()?.rss_bytes().get())
+/// When there is no such process, or the system is not Linux.
+pub fn resident(process: Option<u32>) -> io::Result<u64> {
+    let process = process.map_or_else(|| "self".to_owned(), |id| id.to_string());
+    Ok(number(&format!("/proc/{process}/status"), "VmRSS:", 0)? << 10)
 }
 
 /// Pages that the system has given to this thread so far, each of which takes a while.
 ///
 /// # Errors
 /// When the system does not tell.
-pub fn page_faults() -> Result<u64, ProcError> {
-    let process = Process::myself()?;
-    let main: Task = process.task_main_thread()?;
-    Ok(main.stat()?.minflt)
+pub fn page_faults() -> io::Result<u64> {
+    number("/proc/thread-self/stat", ")", 7)
+}
+
+/// The word with this `index` among those that follow `label` in a file.
+fn number(file: &str, label: &str, index: usize) -> io::Result<u64> {
+    let text = fs::read_to_string(file).map_err(|error| io::Error::other(format!("{file}: {error}")))?;
+    let word = text.rsplit_once(label).and_then(|(_, rest)| rest.split_whitespace().nth(index));
+    word.and_then(|word| word.parse().ok()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 fn duration(time: Timespec) -> Duration {

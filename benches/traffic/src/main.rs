@@ -14,6 +14,7 @@
 //! With `--timeline`, a second line has the p99 of the hits of each tenth of a second.
 
 #![expect(clippy::disallowed_methods, reason = "it measures real time, and is never simulated")]
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "turns need epoll and timerfd"))]
 
 mod connection;
 mod http;
@@ -21,6 +22,7 @@ mod keys;
 mod memcached;
 mod mix;
 mod resp;
+#[cfg(target_os = "linux")]
 mod turn;
 mod usage;
 
@@ -28,7 +30,6 @@ use crate::{
     connection::{Connection, Latencies},
     keys::{Keys, Share},
     mix::Mix,
-    turn::Turn,
     usage::Usage,
 };
 use clap::Parser;
@@ -84,9 +85,15 @@ struct Options {
     mix: mix::Options,
 }
 
+#[cfg(not(target_os = "linux"))]
+fn main() -> anyhow::Result<()> {
+    anyhow::bail!("shoal-traffic needs Linux")
+}
+
+#[cfg(target_os = "linux")]
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let mut turn = Turn::new(connect(&options)?, Mix::new(&options.mix), options.pipeline.get())?;
+    let mut turn = turn::Turn::new(connect(&options)?, Mix::new(&options.mix), options.pipeline.get())?;
     let length = Duration::from_millis(options.milliseconds);
     turn.latencies = options.latency.then(Latencies::default);
 

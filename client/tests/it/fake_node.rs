@@ -100,7 +100,8 @@ impl FakeNode {
     fn new() -> Self {
         static HOSTS: AtomicU16 = AtomicU16::new(0x301);
         let [high, low] = HOSTS.fetch_add(1, Ordering::SeqCst).to_be_bytes();
-        let host = [127, 7, high, low];
+        // Only Linux has all of 127.0.0.0/8 on loopback.
+        let host = if cfg!(target_os = "linux") { [127, 7, high, low] } else { [127, 0, 0, 1] };
         let free = TcpListener::bind(SocketAddr::from((host, 0))).unwrap().local_addr().unwrap();
         Self {
             address: free.to_string(),

@@ -239,6 +239,7 @@ const KEPT: &Edges = &[
         "std::fs",
         &[
             "shoal::cli",
+            "shoal_benches::usage",
             "shoal_client::cache::url",
             "shoal_membership::env::snapshot_file",
             "shoal_membership::env::state_file",

@@ -16,6 +16,7 @@ use std::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn metrics_count_what_the_node_did() {
     let cluster = TestCluster::start(3).await;
     let mut client = cluster.connect(0).await;
@@ -268,6 +269,7 @@ fn collect<'a>(value: &'a Value, key: &str, found: &mut Vec<&'a str>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn the_dashboard_and_the_alerts_ask_for_what_is_exported() {
     let exported = Exported::read().await;
     let dashboard: Value = serde_json::from_str(&read("node/deploy/grafana/shoal.json")).unwrap();
@@ -306,6 +308,7 @@ fn unknown_in(document: &str, exported: &Exported) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn the_page_on_metrics_names_what_is_exported() {
     let exported = Exported::read().await;
     for (name, family) in &exported.0 {

@@ -11,6 +11,7 @@ use crate::{
 use std::{fs, os::unix::fs::symlink};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /dev/full")]
 async fn a_full_disk_holds_up_no_flush_and_is_named_until_there_is_room() {
     let processes = Processes::start_with(3, 0, ["--vnodes", "16"]);
     processes.all_ready().await;

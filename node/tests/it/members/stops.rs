@@ -119,6 +119,7 @@ async fn stalled_clients_of_every_protocol_are_cut_off() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn a_small_volume_is_announced_and_a_lost_snapshot_is_an_error() {
     let node = Single::new();
     let (process, mut client) = node.start("").await;
@@ -186,6 +187,7 @@ async fn values_stay_compressed_until_compression_is_off_and_they_fit() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /dev/full")]
 async fn a_log_that_is_stalled_closed_or_full_costs_no_request_and_no_snapshot() {
     let (node, (_reader, stalled)) = (Single::new(), stalled_pipe());
     let taken = UdpSocket::bind(node.listen.gossip).unwrap();

@@ -10,6 +10,7 @@ async fn resident_mib(node: &Single) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn strings_take_the_memory_of_deleted_collections() {
     const LISTS: usize = 2_500;
     let node = Single::new();
@@ -38,6 +39,7 @@ async fn strings_take_the_memory_of_deleted_collections() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn an_idle_thread_takes_less_than_half_a_mebibyte() {
     let mut resident = Vec::new();
     for threads in [1, 65] {

@@ -59,6 +59,7 @@ async fn broken(address: SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn a_crowd_of_bad_clients_neither_disturbs_good_ones_nor_fills_the_memory() {
     let listen = free_addresses();
     let directory = tempfile::tempdir().unwrap();

@@ -25,6 +25,7 @@ async fn client(address: SocketAddr) -> Option<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn a_node_without_a_file_for_one_more_client_still_says_that_it_lives() {
     let (listen, directory) = (free_addresses(), tempfile::tempdir().unwrap());
     let serve = serve(&[listen], listen, directory.path());
