@@ -88,7 +88,7 @@ class Cluster:
             for node in NODES:
                 others = ask(host(node), SENTINEL, "SENTINEL SENTINELS mymaster")
                 shards = str(ask(host(node), RESP, "CLUSTER SHARDS"))
-                if len(others) != 2 or not self.nodes[node].is_healthy("quorum") or "'fail'" in shards or "'loading'" in shards:
+                if len(others) != 2 or not all(map(self.nodes[node].is_healthy, ["ready", "quorum"])) or "'fail'" in shards:
                     return False
                 masters.update((ask(host(node), SENTINEL, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") or [])[:1])
             return len(masters) == 1 and ask(host(0), RESP, "SET ready 1") == "OK"
