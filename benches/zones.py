@@ -7,14 +7,13 @@ Each zone has one node. The nodes reach each other through relays, which delay a
 A client of the first node sends each request on 30 keys one by one, for the mean round trips, and on 500 keys in pipelines, for the bytes.
 """
 
-import asyncio
 import hashlib
 import subprocess
-import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 from lib.harness.nodes import SHOAL, Machine, whole
+from lib.harness.relays import Relays
 from lib.harness.resp import Connection, Word
 
 ROUND_TRIP, TIMED, COUNTED, DEPTH = 0.02, 30, 500, 100
@@ -34,30 +33,6 @@ REQUESTS: dict[str, list[Word]] = {
     "`HSET` of 12 bytes in that hash": ["HSET", "h#", "name3", VALUE[:12]],
     "`EVALSHA` of a script of 10 kB": ["EVALSHA", hashlib.sha1(SCRIPT.encode()).hexdigest(), 1, "n#"],
 }
-
-
-class Relays:
-    def __init__(self) -> None:
-        self.bytes, self.loop = 0, asyncio.new_event_loop()
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
-
-    def open(self, port: int) -> int:
-        """A port that leads to this one."""
-
-        async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with suppress(OSError):
-                far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
-                await asyncio.gather(self.carry(reader, far_writer), self.carry(far_reader, writer))
-            writer.close()
-
-        server = asyncio.run_coroutine_threadsafe(asyncio.start_server(relay, "127.0.0.1", 0), self.loop).result()
-        return int(server.sockets[0].getsockname()[1])
-
-    async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while data := await reader.read(1 << 16):
-            self.bytes += len(data)
-            self.loop.call_later(ROUND_TRIP / 2, writer.write, data)
-        self.loop.call_later(ROUND_TRIP, writer.close)
 
 
 def measure(client: Connection, relays: Relays, words: list[Word]) -> str:
@@ -91,7 +66,7 @@ def column(relays: Relays, is_async: bool) -> list[str]:
 
 
 def main() -> None:
-    relays = Relays()
+    relays = Relays(ROUND_TRIP)
     print("| Request | Round trips | Bytes | With `--async`: round trips | Bytes |\n" + "|---" * 5 + "|")
     for row in zip(REQUESTS, column(relays, False), column(relays, True), strict=True):
         print("|", " | ".join(row), "|")

@@ -1,7 +1,4 @@
-//! Regions of real processes.
-//!
-//! With `SHOAL_OPTIMIZED=path/to/an/optimized/shoal` the test of outages runs at full size, with three regions and default settings, and
-//! checks its times, too.
+//! Regions of real processes. `benches/regions.py` measures their times.
 
 pub(crate) mod cells;
 mod failover;
@@ -13,7 +10,7 @@ mod world;
 use crate::support::{child::run, cluster::patient};
 use redis::cmd;
 use shoal_client::{CallOptions, Failover, Key, Regions, Value};
-use std::{env, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -23,15 +20,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const SMALL: &str = "--vnodes 8 --settle-step 1s";
 const VALUE_BYTES: usize = 512;
-
-fn is_full_size() -> bool {
-    env::var_os("SHOAL_OPTIMIZED").is_some()
-}
-
-fn within(what: &str, took: Duration, limit_ms: u64) {
-    eprintln!("{what}: {took:?}");
-    assert!(!is_full_size() || took < Duration::from_millis(limit_ms), "{what} took {took:?}");
-}
 
 /// Bytes that do not compress.
 fn value(key: &str, bytes: usize) -> Vec<u8> {
@@ -80,49 +68,35 @@ async fn compared(regions: &[Region]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn regions_come_through_outages() {
-    let (count, options, sets) = if is_full_size() { (3, "", 100_000) } else { (2, SMALL, 500) };
-    let mut regions: Vec<Region> = (0..count).map(|_| Region::new(3, options)).collect();
+    let mut regions = [0, 1].map(|_| Region::new(3, SMALL));
     let cut = link(&mut regions).await;
     writes_cross_at_once(&regions).await;
-    let written = a_cut_is_made_up_for(&regions, &cut, sets).await;
+    let written = a_cut_is_made_up_for(&regions, &cut, 500).await;
     a_killed_region_is_refilled_and_gets_its_clients_back(&mut regions, &written).await;
 
     cut.send_replace(true);
     regions[0].run("FLUSHALL").await;
     assert_eq!(held(&regions[1], &written[..10]).await, 10);
     cut.send_replace(false);
-    let mended = Instant::now();
     regions[1].shows(&format!("GET {}", written[0]), None).await;
-    within("a flush after a cut", mended.elapsed(), 5_000);
     until("us has freed its memory", async || regions[1].sum("shoal_store_entries").await == 0.0).await;
 }
 
 async fn writes_cross_at_once(regions: &[Region]) {
-    let (eu, mut slowest) = (&regions[0], Duration::ZERO);
-    for key in keys("quick", 0..if is_full_size() { 100 } else { 5 }) {
-        let began = Instant::now();
+    let eu = &regions[0];
+    for key in keys("quick", 0..5) {
         eu.run(&format!("SET {key} 1")).await;
-        for other in &regions[1..] {
-            crate::support::cluster::eventually("the copy arrives", async || {
-                other.try_ask(&format!("GET {key}")).await.ok() == Some(1)
-            })
-            .await;
-        }
-        slowest = slowest.max(began.elapsed());
+        regions[1].shows(&format!("GET {key}"), Some("1")).await;
     }
-    within("the slowest copy", slowest, 150);
     until("a lag is recorded", async || {
         eu.run("SET quick 1").await;
         eu.sum("shoal_region_lag_seconds_count").await > 0.0
     })
     .await;
-    let lag = eu.sum("shoal_region_lag_seconds_sum").await / eu.sum("shoal_region_lag_seconds_count").await;
-    within("the mean of shoal_region_lag_seconds", Duration::from_secs_f64(lag), 150);
 
     let began = Instant::now();
     eu.run("CL EACH_QUORUM SET everywhere 1").await;
     assert!(began.elapsed() >= 2 * DISTANCE);
-    within("a write at EACH_QUORUM", began.elapsed(), 120);
     let read = cmd("CL").arg(&["QUORUM", "GET", "everywhere"]).clone();
     assert_eq!(regions[1].pipe::<Option<u8>>([read].into_iter()).await, [Some(1)]);
 }
@@ -145,22 +119,9 @@ async fn a_cut_is_made_up_for(regions: &[Region], cut: &watch::Sender<bool>, set
     us.linked(0).await;
     assert_eq!(held(us, &deleted).await, deleted.len());
 
-    let crossed = async || {
-        let mut bytes = us.sum("shoal_region_bytes_total").await;
-        for other in regions.iter().step_by(2) {
-            bytes += other.sum(r#"shoal_region_bytes_total{region="us"}"#).await;
-        }
-        bytes
-    };
-    let (before, mended) = (crossed().await, Instant::now());
     cut.send_replace(false);
     compared(regions).await;
-    within("catching up", mended.elapsed(), 60_000);
     let written = [from_eu, from_us].concat();
-    let lacking: usize = written.iter().map(|key| key.len() + VALUE_BYTES).sum();
-    let ratio = (crossed().await - before) / lacking as f64;
-    eprintln!("{ratio:.2} times the lacking bytes have crossed");
-    assert!(ratio < 1.3 || !is_full_size());
     for region in regions {
         assert_eq!((held(region, &written).await, held(region, &deleted).await), (written.len(), 0));
     }
@@ -173,39 +134,34 @@ async fn a_killed_region_is_refilled_and_gets_its_clients_back(regions: &mut [Re
     let failover = Failover { back_after: Duration::from_secs(2), ..Failover::default() };
     let client = Regions::connect(&list, patient(), failover).await.unwrap();
     let caller = client.clone();
-    let (errors, last_error) = watch::channel(Instant::now());
+    let (load_wanted, wanting) = watch::channel(());
     let load = tokio::spawn(async move {
-        while !errors.is_closed() {
+        while !load_wanted.is_closed() {
             let (key, value) = (Key::new("load").unwrap(), Value::new(caller.active().to_owned()).unwrap());
-            if caller.set(key, value, None, &CallOptions::default()).await.is_err() {
-                errors.send_replace(Instant::now());
-            }
+            // It fails until the client has left the killed region.
+            let _ = caller.set(key, value, None, &CallOptions::default()).await;
             sleep(Duration::from_millis(20)).await;
         }
     });
     regions[0].shows("GET load", Some("us")).await;
     regions[1].running.clear();
-    let killed = Instant::now();
     crate::support::cluster::eventually("the client has left", async || client.active() == "eu").await;
-    within("the failover", killed.elapsed(), 2_000);
     regions[0].shows("GET load", Some("eu")).await;
     regions[1].start();
     regions[1].ready().await;
     passed(&regions[1], "shoal_region_behind_seconds", Instant::now()).await;
     assert_eq!(held(&regions[1], written).await, written.len());
     regions[0].shows("GET load", Some("us")).await;
-    within("errors after the kill", last_error.borrow().saturating_duration_since(killed), 2_000);
     // No write may follow the flush, so the load finishes its last one.
-    drop(last_error);
+    drop(wanting);
     load.await.unwrap();
     regions[1].run("CL EACH_QUORUM DEL load").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_region_evicts_alone_and_leaves_a_gap_when_it_cannot_keep_its_deletions() {
-    let (nodes, small, count, bytes) =
-        if is_full_size() { (3, 32, 100_000, 1_024) } else { (1, 16, 160, 128 << 10) };
-    let mut regions = [256, small].map(|mib| Region::new(nodes, &format!("{SMALL} --max-memory {mib}MiB")));
+    let (count, bytes) = (160, 128 << 10);
+    let mut regions = [256, 16].map(|mib| Region::new(1, &format!("{SMALL} --max-memory {mib}MiB")));
     let cut = link(&mut regions).await;
     let ([eu, us], written) = (&regions, keys("key", 0..count));
     fill(eu, &written, bytes).await;
@@ -216,7 +172,7 @@ async fn a_small_region_evicts_alone_and_leaves_a_gap_when_it_cannot_keep_its_de
     cut.send_replace(true);
     delete(us, &written[..10]).await;
     delete(us, &keys(&"long".repeat(4_000), 0..200)).await;
-    assert!(us.sum("shoal_store_markers ").await < 200.0 * nodes as f64);
+    assert!(us.sum("shoal_store_markers ").await < 200.0);
     cut.send_replace(false);
     compared(&regions).await;
     assert!(eu.sum("shoal_region_gaps_total").await > 0.0);

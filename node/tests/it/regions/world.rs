@@ -14,7 +14,7 @@ use crate::{
 };
 use redis::{FromRedisValue, RedisResult};
 use shoal_node::config::ListenAddresses;
-use std::{env, path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command, time::Duration};
 use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 
@@ -47,11 +47,10 @@ impl Region {
         self.options.extend(["--region", name, "--regions", others].map(str::to_owned));
     }
 
-    /// Runs `program`, or else the one that `SHOAL_OPTIMIZED` names, or else today's.
+    /// Runs `program`, or else today's.
     pub(super) fn serve(&self, node: usize, program: Option<&Path>) -> Process {
         let ours = serve(&self.listen, self.listen[node], &self.directory.path().join(node.to_string()));
-        let program = program.map(Into::into).or_else(|| env::var_os("SHOAL_OPTIMIZED"));
-        let mut command = Command::new(program.as_deref().unwrap_or(ours.get_program()));
+        let mut command = Command::new(program.map_or(ours.get_program(), Path::as_os_str));
         command.env_clear().args(ours.get_args()).args(&self.options).env("SHOAL_REGION_SECRET", self.secret);
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
         Process::start(format!("node at {}", self.listen[node].grpc), &mut command)
