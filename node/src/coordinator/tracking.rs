@@ -9,12 +9,21 @@ impl Coordinator {
         self.replicas.local.hash(&self.cluster.view(), key)
     }
 
-    /// The owners that may answer a read of `key`.
+    /// As [`Self::hears_of`], but `None` also if this owner may have evicted its copy. Its store reports no deletion and no expiry then.
+    pub(crate) fn hears_every_change(&self, key: &Key) -> Option<u64> {
+        let (hash, store) = (self.hears_of(key)?, &self.replicas.local.store);
+        let view = self.cluster.glance();
+        let vnode = view.vnode_of(key.as_bytes())?;
+        (store.is_whole() || view.owners(vnode).len() == 1 || store.holds(vnode, hash)).then_some(hash)
+    }
+
+    /// The other owners that may answer a read of `key`.
     pub(crate) fn answering_owners(&self, key: &Key) -> Vec<NodeId> {
         let view = self.cluster.view();
         let owners = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owners(vnode));
+        let others = owners.filter(|owner| Some(**owner) != view.my_index());
         let answering =
-            owners.filter(|owner| view.member(**owner).live || self.replicas.can_ask(&view, **owner));
+            others.filter(|owner| view.member(**owner).live || self.replicas.can_ask(&view, **owner));
         answering.map(|owner| view.member(*owner).node_id.clone()).collect()
     }
 

@@ -517,7 +517,7 @@ impl Backend for Dispatcher {
     }
 
     fn hears_of(&self, key: &Key) -> Option<u64> {
-        self.coordinator.hears_of(key)
+        self.coordinator.hears_every_change(key)
     }
 
     fn drop_copy(&self, key: &Key) {

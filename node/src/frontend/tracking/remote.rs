@@ -1,4 +1,4 @@
-//! Tracks the keys that this node does not own, through their owners.
+//! Tracks the keys that this node does not own or may have evicted, through their owners.
 //!
 //! Any owner may answer a read, and may lag behind the others. So all of them track the key before it is read, and the first
 //! report counts. If one does not answer, the key is invalidated right after the read. If one may have forgotten its keys, the
@@ -56,7 +56,7 @@ impl RemoteTracker {
         let mut calls = BTreeMap::<NodeId, Vec<Key>>::new();
         for key in &keys {
             self.tracker.reads(&tracking, Some(self.coordinator.tracking_hash(key)), key.as_bytes());
-            if self.coordinator.hears_of(key).is_none() {
+            if self.coordinator.hears_every_change(key).is_none() {
                 tracking.relies_on_peers.store(true, Relaxed);
                 let owners = self.coordinator.answering_owners(key);
                 if owners.is_empty() {

@@ -291,3 +291,22 @@ async fn what_took_long_is_remembered() {
     let latest: Vec<Latest> = redis::cmd("LATENCY").arg("LATEST").query_async(&mut redis).await.unwrap();
     assert_eq!((&*latest[0].0, latest[0].2), ("command", *micros / 1_000));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_that_has_evicted_its_copy_still_reports_a_deletion() {
+    let cluster = TestCluster::start_with(2, for_edits).await;
+    let (full, other) = (cluster.connect(0).await, cluster.connect(1).await);
+    let _: () = ask(&full, "CONFIG SET maxmemory 16mb").await.unwrap();
+    let value = "v".repeat(50_000);
+    for n in 0..400 {
+        let _: () = ask(&other, &format!("CL ALL SET k{n} {value} EX 3600")).await.unwrap();
+    }
+    let kept = cluster.held(0);
+    let evicted = cluster.held(1).into_keys().find(|key| !kept.contains_key(key)).unwrap();
+    let (key, mut client) = (String::from_utf8(evicted).unwrap(), tracking(&cluster, 0, &[]).await);
+    assert_eq!(client.ask(&[b"CL", b"ALL", b"GET", key.as_bytes()]).await, "$50000");
+    assert_eq!(client.line().await, value);
+    let _: () = ask(&other, &format!("DEL {key}")).await.unwrap();
+    // No key at all stands for every key.
+    assert!(changed(&mut client).await.iter().all(|it| *it == key));
+}

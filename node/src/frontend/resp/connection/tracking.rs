@@ -60,6 +60,10 @@ impl Connection<'_> {
         let (Some(tracking), backend) = (&self.session.tracking, &self.frontend.backend) else { return };
         for key in copied(tracking, plan).filter(|_| !plan.terms.is_tracked_by_owners) {
             self.frontend.tracker.reads(tracking, backend.hears_of(key), key.as_bytes());
+            // Another core may have evicted the value just before it was tracked.
+            if backend.hears_of(key).is_none() {
+                self.frontend.tracker.reads(tracking, None, key.as_bytes());
+            }
         }
         if matches!(tracking.mode, Mode::Prefixes(_)) {
             // It may have heard of a change from an owner, and would keep an older hot copy for ever.
