@@ -40,8 +40,14 @@ pub(super) fn has_port(target: &Target) -> bool {
 impl Asker<'_> {
     /// Whether each question may get another answer. ioredis asks once for its only connection. Libraries with a pool close it
     /// whenever the answer changes, so all of them on one host get the same.
-    pub(super) fn spreads_by_connection(self) -> bool {
+    fn spreads_by_connection(self) -> bool {
         self.library.starts_with(b"ioredis")
+    }
+
+    /// Whether events for names that nobody uses do it no harm. ioredis reconnects upon any event. rueidis, also known as valkey-go,
+    /// deadlocks if more than 16 come before a reply. Both ask the sentinel for the name that they follow.
+    pub(super) fn bears_all_names(self) -> bool {
+        !self.spreads_by_connection() && !matches!(self.library, b"rueidis" | b"valkey")
     }
 
     pub(super) fn master<'r>(self, roster: &'r Roster, name: &str) -> Option<&'r Target> {

@@ -195,12 +195,11 @@ impl<'a> Connection<'a> {
         self.library.starts_with(b"redis-py") && self.subscriptions() == 0
     }
 
-    /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so it hears
-    /// of no names that nobody seems to use.
+    /// The names that events are published for, those of the settings first.
     fn followed_names(&self, roster: &Roster) -> Vec<String> {
-        let mut names = match self.asker().spreads_by_connection() {
-            false => self.listed_names(),
-            true => self.frontend.failover.config.sentinel_names.clone(),
+        let mut names = match self.asker().bears_all_names() {
+            true => self.listed_names(),
+            false => self.frontend.failover.config.sentinel_names.clone(),
         };
         let single_slots = roster.owners.keys().copied().map(masters::name_of);
         for name in self.frontend.asked.lock().iter().cloned().chain(single_slots) {
