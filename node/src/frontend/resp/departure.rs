@@ -2,6 +2,7 @@
 
 use super::{
     RespFrontend,
+    command::is_cluster_client,
     push::maintenance,
     sentinel::split,
     session::{Mode, Session},
@@ -66,7 +67,11 @@ impl RespFrontend {
         failover.begin_stop();
         let (roster, began, now) = (failover.roster(), Instant::now(), self.backend.now());
         let port = |session: &Session| self.port(session.mode);
-        let told = self.clients.notify(|session| maintenance::moving(session, port(session), &roster, now));
+        // A cluster client would take the moved connection for one to this node, and its scans would miss this node's keys.
+        let told = self.clients.notify(|session| {
+            maintenance::moving(session, port(session), &roster, now)
+                .filter(|_| !is_cluster_client(self, session))
+        });
         if failover.config.sentinel.is_some() {
             // The other sentinels learn it from the reply to their next heartbeat.
             sleep(2 * HEARTBEAT).await;

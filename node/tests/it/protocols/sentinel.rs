@@ -184,6 +184,8 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     .await;
     early.until(&nodes.switch("db2", master, heir)).await;
     nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
+    let heard = reply(nodes.sentinel[other], "CLIENT SETINFO lib-name rueidis\r\nPSUBSCRIBE *").await;
+    assert!(heard.contains("mymaster") && !heard.contains("db15"), "rueidis buffers only 16 events: {heard}");
 
     const LIBRARY: &str = "CLIENT SETINFO lib-name SE.Redis";
     let (mut follower, port) = (Raw::connect(nodes.sentinel[heir]).await, nodes.standalone[heir]);
@@ -259,12 +261,15 @@ async fn without_settings_a_stop_pushes_moving_and_a_last_survivor_fails_only_th
     let mut asking = Raw::connect(addresses[0].resp).await;
     asking.send(b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip\r\n").await;
     asking.until("+OK").await;
+    let mut routing = Raw::connect(addresses[0].resp).await;
+    routing.send(b"HELLO 3 SETNAME cluster_client\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip\r\n").await;
+    routing.until("+OK").await;
     nodes.running[0].signal("TERM");
     let pushed = asking.rest().await;
     let lines: Vec<&str> = pushed.lines().skip_while(|line| *line != "MOVING").collect();
     let ["MOVING", _, ":15", _, target] = lines[..] else { panic!("{pushed}") };
     assert!(addresses[1..].iter().any(|listen| listen.resp.to_string() == target), "{target}");
-    assert_eq!(silent.rest().await, "");
+    assert_eq!([silent.rest().await, routing.rest().await], ["", ""]);
     assert!(nodes.running[0].ended().await.success());
 
     nodes.running[1].kill();

@@ -38,7 +38,7 @@ pub(super) use error::CommandError;
 pub(super) use handlers::{AsyncHandler, Caller};
 pub(super) use hello::{Greeting, write_hello};
 pub(super) use pubsub::{check_subscribed, is_subscription};
-pub(super) use slots::is_strict;
+pub(super) use slots::{is_cluster_client, is_strict};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{

@@ -32,7 +32,7 @@ const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
 const DEFAULT_LIMIT: usize = 16;
 
 /// GLIDE is none: it may have its slots from a node of an earlier release, scan only some nodes, and miss keys.
-pub(super) fn is_cluster_client(frontend: &RespFrontend, session: &Session) -> bool {
+pub(in crate::frontend::resp) fn is_cluster_client(frontend: &RespFrontend, session: &Session) -> bool {
     let is_named = session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client");
     is_strict(frontend, session) || (is_named && session.mode == Mode::Cluster && !is_glide(session))
 }
