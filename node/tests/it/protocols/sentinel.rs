@@ -252,8 +252,10 @@ async fn without_settings_a_stop_pushes_moving_and_a_last_survivor_fails_only_th
     for listen in &addresses {
         eventually("it has a quorum", async || http_get(listen.http, "/health/quorum").await.0 == 200).await;
     }
-    let sees_both = async || reply(addresses[0].resp, "CLUSTER SHARDS").await.split("online").count() > 9;
-    eventually("node 0 knows that another is ready", sees_both).await;
+    let sees_another = async || {
+        http_get(addresses[0].http, "/metrics").await.1.contains("\nshoal_keys_without_quorum_ratio 0.0\n")
+    };
+    eventually("node 0 knows that another is ready", sees_another).await;
 
     let mut silent = served(addresses[0].resp).await;
     let refusal = silent.ask(&[b"CLIENT", b"MAINT_NOTIFICATIONS", b"ON"]).await;
