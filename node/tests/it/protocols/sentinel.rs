@@ -185,7 +185,7 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     early.until(&nodes.switch("db2", master, heir)).await;
     nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
     let heard = reply(nodes.sentinel[other], "CLIENT SETINFO lib-name rueidis\r\nPSUBSCRIBE *").await;
-    assert!(heard.contains("mymaster") && !heard.contains("db15"), "rueidis buffers only 16 events: {heard}");
+    assert!(heard.contains("db3") && !heard.contains("db15"), "rueidis buffers only 16 events: {heard}");
 
     const LIBRARY: &str = "CLIENT SETINFO lib-name SE.Redis";
     let (mut follower, port) = (Raw::connect(nodes.sentinel[heir]).await, nodes.standalone[heir]);
