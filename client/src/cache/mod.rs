@@ -57,7 +57,7 @@ impl Cache {
         Self::begin(url, false).await
     }
 
-    /// The same without waiting for any node, so that a program starts while its cluster is down. Calls fail until a node answers,
+    /// Opens a cache without waiting for any node, so that a program starts while its cluster is down. Calls fail until a node answers,
     /// and [`Cache::get_or_load`] runs its loader.
     ///
     /// # Errors

@@ -126,7 +126,7 @@ pub fn repeated(
     Program { keys: vec![named], arguments }
 }
 
-/// Has a program also tell which versions it makes.
+/// Extends a program so that its output also lists the versions that it makes.
 #[derive(Debug, Clone, Copy)]
 pub struct Changes {
     is_transaction: bool,

@@ -147,7 +147,7 @@ calls! {
     22 SetInterest { number: u64, channels: Bytes, renews_lease: bool } -> ();
     /// Tells the node that the record of this epoch removes it on purpose, so that it does not join again by itself.
     23 Decommission { epoch: u64 } -> ();
-    /// Has an owner report the next change of each key. The reply names its session; another one has forgotten the earlier keys.
+    /// Asks an owner to report the next change of each key. The reply names its session; another one has forgotten the earlier keys.
     24 Track { keys: Vec<Key> } -> u64;
     /// Reports those changes; `None` if any key may have changed.
     25 Invalidate { keys: Option<Vec<Bytes>> } -> ();

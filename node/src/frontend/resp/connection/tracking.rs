@@ -94,7 +94,7 @@ fn copied<'a>(tracking: &'a Tracking, plan: &'a Plan) -> impl Iterator<Item = &'
     keys(plan).filter(move |key| reads && (plan.tracked || tracking.follows(key.as_bytes())))
 }
 
-/// Has `plan` tell `own` of the versions that it makes.
+/// Changes `plan` so that `own` learns which versions it makes.
 fn note_versions(own: &OwnWrites, plan: &mut Plan) {
     (plan.terms.is_batchable, plan.terms.is_ordered) = (false, false);
     if plan.commands().iter().all(Command::is_read) {
