@@ -4,6 +4,9 @@
 //! hits cost no more than ten. A period ends when a fixed part of the values has been marked, which halves all counts. So the
 //! popular keys always fit their share of the memory, and the bar rises when more keys compete for it.
 //!
+//! Where reads spread evenly over all values, a second hit is chance, and a second copy would only displace a key that is as useful.
+//! A key then needs far more hits than the average.
+//!
 //! The policies' own counts would not do: LRU has none, and W-TinyLFU counts a burst of hits as one.
 
 use prefetch_index::prefetch_index;
@@ -11,6 +14,8 @@ use prefetch_index::prefetch_index;
 /// The hits that make a key popular.
 const POPULAR_HITS: u8 = 2;
 const MAX_HITS: u8 = 15;
+/// Reads are even while they find less than so many times the earlier hits that reads of random values would.
+const EVEN_RATIO: u64 = 2;
 /// How many periods a mark lasts, the present one included.
 const PERIODS: u8 = 3;
 /// A period ends once this part of the values has been marked...
@@ -51,13 +56,50 @@ pub(crate) struct RecentHits {
     values: u64,
     /// How much of the period is over, in hits and evictions.
     events: u64,
+    skew: Skew,
+}
+
+/// Compares the hits on this owner with hits of random values. Each period halves the sums.
+#[derive(Default)]
+struct Skew {
+    /// The hits that cells have counted.
+    counted: u64,
+    /// The sum of the earlier hits that each hit has found in its cell.
+    found: u64,
+    /// The same for random values, times the number of values.
+    by_chance: u64,
+}
+
+impl Skew {
+    /// Notes that a key has gone from so many hits to so many.
+    fn note(&mut self, before: u8, after: u8) {
+        self.found += u64::from(before);
+        self.by_chance += self.counted;
+        self.counted += u64::from(after - before);
+    }
+
+    /// Whether chance does not explain so many `hits` of one of these `values`.
+    fn stands_out(&self, hits: u8, values: u64) -> bool {
+        let is_even = self.found * values < EVEN_RATIO * self.by_chance;
+        let bar = || 2 * (u64::from(POPULAR_HITS) + self.counted / values);
+        !is_even || hits == MAX_HITS || u64::from(hits) >= bar()
+    }
+
+    fn halve(&mut self) {
+        *self = Self { counted: self.counted / 2, found: self.found / 2, by_chance: self.by_chance / 2 };
+    }
 }
 
 impl RecentHits {
     /// A table of at most `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
         let rows = FIRST_ROWS.min(rows_in(bytes));
-        Self { rows: vec![Default::default(); rows].into(), values: (rows * WAYS) as u64, events: 0 }
+        Self {
+            rows: vec![Default::default(); rows].into(),
+            values: (rows * WAYS) as u64,
+            events: 0,
+            skew: Skew::default(),
+        }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -70,7 +112,7 @@ impl RecentHits {
         if rows > self.rows.len() {
             self.rows = self.rows.repeat(rows / self.rows.len()).into();
         }
-        self.values = values.max(FEWEST_VALUES).min((self.rows.len() * WAYS) as u64);
+        self.values = values.max(FEWEST_VALUES);
     }
 
     #[inline]
@@ -83,8 +125,11 @@ impl RecentHits {
     pub(crate) fn count(&mut self, hash: u64, hits: u8) -> Option<u8> {
         self.age(1);
         let cell = self.cell(hash);
-        *cell = Cell::new(cell.periods(), cell.hits().saturating_add(hits), cell.check());
-        (cell.hits() >= POPULAR_HITS && cell.periods() < PERIODS).then_some(cell.hits())
+        let (periods, before) = (cell.periods(), cell.hits());
+        *cell = Cell::new(periods, before.saturating_add(hits), cell.check());
+        let hits = cell.hits();
+        self.skew.note(before, hits);
+        (hits >= POPULAR_HITS && periods < PERIODS && self.skew.stands_out(hits, self.values)).then_some(hits)
     }
 
     /// Marks a key that has just had the last of so many `hits`.
@@ -112,8 +157,9 @@ impl RecentHits {
     #[inline]
     pub(crate) fn age(&mut self, events: u64) {
         self.events += events;
-        if self.events >= self.values * EVENTS_PER_VALUE {
+        if self.events >= self.values.min((self.rows.len() * WAYS) as u64) * EVENTS_PER_VALUE {
             self.events = 0;
+            self.skew.halve();
             for cell in self.rows.as_flattened_mut() {
                 *cell = Cell::new(cell.periods().saturating_sub(1), cell.hits() / 2, cell.check());
             }

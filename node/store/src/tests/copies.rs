@@ -97,6 +97,19 @@ fn a_key_is_reported_once_for_many_hits_here_or_on_copies() {
 }
 
 #[test]
+fn among_even_reads_only_a_key_far_above_the_average_is_popular() {
+    let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", VALUES));
+    write(&store, HERE, &keys);
+    assert!(store.take_hits().popular.is_empty());
+    let popular_after = |keys: &[Key], hits| {
+        assert!(keys.iter().cycle().take(hits * keys.len()).all(|key| store.get(HERE, key, NOW).is_some()));
+        keys.iter().filter(|key| store.popular_hits(store.hash(key)).is_some()).count()
+    };
+    assert!(popular_after(&keys, 3) < VALUES / 100);
+    assert_eq!(popular_after(&keys[..10], 8), 10);
+}
+
+#[test]
 fn a_missing_write_passes_for_evicted_only_where_extra_copies_of_its_age_have_left_no_trace() {
     let store = sharing(MemoryPolicy::Volatile(EvictionPolicy::Lru));
     let passes = |vnode, second, expiry| {
