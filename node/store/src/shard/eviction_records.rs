@@ -182,8 +182,10 @@ impl Shard {
         if self.is_stub(at) {
             return self.evict_stub(at);
         }
-        self.counters.evicted(self.entries.list(at), need);
+        let list = self.entries.list(at);
+        self.counters.evicted(list, need);
         self.evict(at, hash);
+        self.entries.prefetch_last(list);
     }
 
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
