@@ -22,8 +22,9 @@ pub(crate) fn platform() -> String {
 /// Resident memory of this process in bytes, where the operating system reports it.
 #[must_use]
 pub fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    kibibytes(&status, "VmRSS:").ok()
+    // A node asks 25 times a second, and the kernel takes much longer to write `status`.
+    let pages = fs::read_to_string("/proc/self/statm").ok()?;
+    Some(pages.split(' ').nth(1)?.parse::<u64>().ok()? * rustix::param::page_size() as u64)
 }
 
 /// Processor time of this process in user and in system mode.
