@@ -12,9 +12,12 @@ impl Coordinator {
     /// As [`Self::hears_of`], but `None` also if this owner may have evicted its copy. Its store reports no deletion and no expiry then.
     pub(crate) fn hears_every_change(&self, key: &Key) -> Option<u64> {
         let (hash, store) = (self.hears_of(key)?, &self.replicas.local.store);
+        if store.is_whole() {
+            return Some(hash);
+        }
         let view = self.cluster.glance();
         let vnode = view.vnode_of(key.as_bytes())?;
-        (store.is_whole() || view.owners(vnode).len() == 1 || store.holds(vnode, hash)).then_some(hash)
+        (view.owners(vnode).len() == 1 || store.holds(vnode, hash)).then_some(hash)
     }
 
     /// The other owners that may answer a read of `key`.
