@@ -334,6 +334,11 @@ async fn the_sentinel_port_describes_masters_serves_no_data_and_changes_nothing(
         ("INFO sentinel", "\r\n# Sentinel\r\n"),
         ("SUBSCRIBE", "-ERR wrong number of arguments"),
         ("HELLO 3\r\nSENTINEL MASTER db1", "%11\r\n$4\r\nname\r\n$3\r\ndb1"),
+        ("COMMAND LIST", "\r\nsentinel\r\n"),
+        ("COMMAND INFO role get", "*2\r\n*6\r\n$4\r\nrole\r\n:1\r\n*0\r\n:0\r\n:0\r\n:0\r\n*-1\r\n"),
+        ("CLIENT SETNAME me\r\nCLIENT INFO", " name=me sub=0 psub=0 resp=2 "),
+        ("CLIENT LIST", "-ERR this port needs no password"),
+        ("ACL USERS", "-ERR this port needs no password"),
         ("SENTINEL REPLICAS mymaster", "*0\r\n"),
         ("SENTINEL CKQUORUM mymaster", "+OK this node reaches 1 of 1 members"),
         (

@@ -1,6 +1,6 @@
 //! The commands of the Sentinel port: those of Redis Sentinel that change nothing.
 
-use super::{Connection, masters};
+use super::{Connection, masters, table};
 use crate::{
     auth::DEFAULT_USER,
     failover::{DOWN_AFTER, Roster, Target},
@@ -20,6 +20,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 
 const SUBCOMMANDS: &str = "this port takes SENTINEL GET-MASTER-ADDR-BY-NAME, MASTER, REPLICAS, SENTINELS and \
                            CKQUORUM with a name, MASTERS and MYID; it changes nothing";
+const PRIVATE: &str = "this port needs no password, so it tells nothing about users or other clients";
 
 type Answered = Result<(), CommandError>;
 
@@ -53,11 +54,9 @@ impl Connection<'_> {
                 self.is_closing = true;
                 writer.ok();
             }
-            (
-                b"SENTINEL" | b"SUBSCRIBE" | b"PSUBSCRIBE" | b"CLIENT" | b"AUTH" | b"PING" | b"ECHO"
-                | b"ROLE",
-                _,
-            ) => return Err(CommandError::arity(request)),
+            (b"COMMAND", _) => return table::describe(request, writer),
+            (b"ACL", _) => return Err(CommandError::NotOffered(PRIVATE)),
+            (name, _) if table::find(name).is_some() => return Err(CommandError::arity(request)),
             _ => return Err(CommandError::unknown(request)),
         }
         Ok(())
@@ -180,6 +179,8 @@ impl Connection<'_> {
     fn client(&mut self, request: &Request, writer: &mut Writer<'_>) -> Answered {
         match (&request.argument(1).to_ascii_uppercase()[..], request.len()) {
             (b"ID", 2) => writer.integer(self.id as i64),
+            (b"INFO", 2) => writer.text(&self.line()),
+            (b"LIST" | b"KILL", _) => return Err(CommandError::NotOffered(PRIVATE)),
             (b"GETNAME", 2) if self.name.is_empty() => writer.null(),
             (b"GETNAME", 2) => writer.bulk(&self.name),
             (b"SETNAME", 3) => {
@@ -197,6 +198,14 @@ impl Connection<'_> {
             _ => return Err(CommandError::subcommand("CLIENT", request)),
         }
         Ok(())
+    }
+
+    /// The reply to `CLIENT INFO`.
+    fn line(&self) -> String {
+        let Self { id, peer, channels, patterns, .. } = self;
+        let [name, library] = [&self.name, &self.library].map(|it| String::from_utf8_lossy(it));
+        let (sub, psub, resp) = (channels.len(), patterns.len(), self.protocol.number());
+        format!("id={id} addr={peer} name={name} sub={sub} psub={psub} resp={resp} lib-name={library}\n")
     }
 
     fn topics(&mut self, is_pattern: bool) -> &mut BTreeSet<Bytes> {

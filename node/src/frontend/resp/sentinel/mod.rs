@@ -4,7 +4,7 @@
 //! option, and some applications set it: it is checked if it is sent.
 //!
 //! - `masters` chooses the node for a client, and words the events.
-//! - `commands` answers requests.
+//! - `commands` answers requests, and `table` lists them.
 //!
 //! `SENTINEL` has `GET-MASTER-ADDR-BY-NAME`, `MASTER`, `MASTERS`, `SENTINELS`, `CKQUORUM` and `MYID`, and `REPLICAS` is empty.
 //! `MASTERS` lists `db0` to `db15` and `sentinel_names`. The master of an ordinary database is chosen by the client's host, or
@@ -12,6 +12,7 @@
 
 mod commands;
 mod masters;
+mod table;
 
 pub(super) use masters::split;
 
