@@ -8,9 +8,10 @@ import org.redisson.api.RLock;
 final class LockApp extends Application {
     private static final AtomicInteger HOLDERS = new AtomicInteger();
     private static final AtomicInteger ALL_TURNS = new AtomicInteger();
+    private static volatile boolean isEnding;
 
-    private final AtomicInteger turns = new AtomicInteger();
     private final RLock lock;
+    private volatile boolean isDone;
 
     LockApp(String mode, List<String> addresses) {
         lock = RedissonApp.connect(mode, addresses).getLock("lock");
@@ -18,6 +19,9 @@ final class LockApp extends Application {
 
     @Override
     void request(String unused) throws InterruptedException {
+        if (isDone) {
+            Thread.currentThread().join();
+        }
         do {
             releaseIfStuck();
         } while (!lock.tryLock(2, TimeUnit.SECONDS));
@@ -25,9 +29,9 @@ final class LockApp extends Application {
         // Faults meet the requests of short turns. A long turn outlasts a failover.
         Thread.sleep(ALL_TURNS.incrementAndGet() % 80 == 0 ? 4000 : 40);
         HOLDERS.decrementAndGet();
-        turns.incrementAndGet();
         expect(1, holders);
         lock.unlock();
+        isDone = isEnding && !lock.isHeldByCurrentThread();
     }
 
     /** Redisson repeats a request whose reply is lost, and the lock is reentrant. So one call may lock it twice. */
@@ -38,9 +42,10 @@ final class LockApp extends Application {
         }
     }
 
+    /** The lock is unfair, so the others could keep a client waiting for minutes. Each stops after its last turn. */
     @Override
     Map<String, Check> checks() {
-        int before = turns.get();
-        return Map.of("gets-a-turn", key -> await(true, () -> turns.get() > before));
+        isEnding = true;
+        return Map.of("gets-a-turn", key -> await(true, () -> isDone));
     }
 }
