@@ -356,8 +356,8 @@ stop_all() {
 
 build
 if [[ -z ${TRAFFIC:-} ]]; then
-    cargo build --locked -p shoal-traffic
-    TRAFFIC=target/debug/shoal-traffic
+    cargo build --locked --profile dist -p shoal-traffic
+    TRAFFIC=target/dist/shoal-traffic
 fi
 parts=("$@")
 [[ $# -gt 0 ]] || parts=(three_nodes asynchronous six_nodes mixed_quorum paced one_node two_threads http at_quorum at_one memory streams)

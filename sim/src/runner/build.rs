@@ -12,9 +12,8 @@ pub struct Simulation {
     pub(super) program: PathBuf,
 }
 
-/// They replace the flags of `.cargo/config.toml`, which explains those for LLVM.
-const FLAGS: &str = "--cfg madsim --cfg shoal_mutants -Cllvm-args=-enable-global-analyses=false \
-                     -Cllvm-args=-enable-noalias-to-md-conversion=false";
+/// They replace the flags of `.cargo/config.toml`, which explains the one for LLVM.
+const FLAGS: &str = "--cfg madsim --cfg shoal_mutants -Cllvm-args=-enable-global-analyses=false";
 /// Set, it has clippy compile the simulation, which finds more than the compiler does. Any warning is an error then.
 const LINT: &str = "SHOAL_SIM_LINT";
 /// In this build tokio's `Instant` is std's, which the list of disallowed methods cannot tell apart;
