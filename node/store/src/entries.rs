@@ -386,13 +386,6 @@ impl Entries {
         self.arena.prefetch(self.ends.before(&self.arena, Chain::Order, at), 1);
     }
 
-    /// The same for the last entry of a list, which is the next to go.
-    pub(super) fn prefetch_last(&self, list: usize) {
-        if let Some(at) = self.last(list) {
-            self.prefetch(at, self.hash(at));
-        }
-    }
-
     /// See [`Index::prefetch_table`].
     #[inline]
     pub(super) fn prefetch_table(&self, vnode: Vnode) {
@@ -405,12 +398,11 @@ impl Entries {
         self.index.prefetch(vnode, hash);
     }
 
-    /// Prefetches the entry that most likely has this hash. Returns whether there is one.
-    pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) -> bool {
-        self.index
-            .find(vnode, hash, |_| true)
-            .inspect(|at| self.arena.prefetch(*at, PREFETCHED_BYTES))
-            .is_some()
+    /// Prefetches the entry that most likely has this hash.
+    pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
+        if let Some(at) = self.index.find(vnode, hash, |_| true) {
+            self.arena.prefetch(at, PREFETCHED_BYTES);
+        }
     }
 
     /// Makes an entry the first of a list, its own or another.

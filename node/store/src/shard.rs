@@ -262,10 +262,13 @@ impl Shard {
         self.entries.prefetch_table(vnode);
     }
 
-    /// Prefetches the key's cell in the index.
+    /// Prefetches the key's cell in the index, its use count and its read time.
     #[inline]
     pub(super) fn prefetch_cell(&self, vnode: Vnode, hash: u64) {
         self.entries.prefetch_cell(vnode, hash);
+        self.policy.prefetch(hash);
+        self.read_times.prefetch(hash);
+        self.copies.iter().for_each(|copies| copies.recent.prefetch(hash));
     }
 
     /// Prefetches the key's use count.
@@ -273,13 +276,9 @@ impl Shard {
         self.policy.prefetch(hash);
     }
 
-    /// Prefetches the entry if there is one, and the counts that a hit changes.
+    /// Prefetches the entry.
     pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
-        if self.entries.prefetch_entry(vnode, hash) {
-            self.policy.prefetch(hash);
-            self.read_times.prefetch(hash);
-            self.copies.iter().for_each(|copies| copies.recent.prefetch(hash));
-        }
+        self.entries.prefetch_entry(vnode, hash);
     }
 
     /// Reports a use of a value in memory to the policy.

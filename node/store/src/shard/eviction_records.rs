@@ -182,10 +182,8 @@ impl Shard {
         if self.is_stub(at) {
             return self.evict_stub(at);
         }
-        let list = self.entries.list(at);
-        self.counters.evicted(list, need);
+        self.counters.evicted(self.entries.list(at), need);
         self.evict(at, hash);
-        self.entries.prefetch_last(list);
     }
 
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.

@@ -141,7 +141,6 @@ impl Shard {
                 (false, _) => self.counters.tombstones_dropped += 1,
             }
             self.remove_read(at, &held, self.entries.hash(at));
-            self.entries.prefetch_last(TOMBSTONES);
         }
         self.note_crowding();
     }
