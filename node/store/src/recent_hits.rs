@@ -5,7 +5,7 @@
 //! popular keys always fit their share of the memory, and the bar rises when more keys compete for it.
 //!
 //! Where reads spread evenly over all values, a second hit is chance, and a second copy would only displace a key that is as useful.
-//! A key then needs far more hits than the average.
+//! A key then needs as many hits as a cell can count.
 //!
 //! The policies' own counts would not do: LRU has none, and W-TinyLFU counts a burst of hits as one.
 
@@ -78,11 +78,9 @@ impl Skew {
         self.counted += u64::from(after - before);
     }
 
-    /// Whether chance does not explain so many `hits` of one of these `values`.
-    fn stands_out(&self, hits: u8, values: u64) -> bool {
-        let is_even = self.found * values < EVEN_RATIO * self.by_chance;
-        let bar = || 2 * (u64::from(POPULAR_HITS) + self.counted / values);
-        !is_even || hits == MAX_HITS || u64::from(hits) >= bar()
+    /// The hits that make one of so many `values` popular.
+    fn bar(&self, values: u64) -> u8 {
+        if self.found * values < EVEN_RATIO * self.by_chance { MAX_HITS } else { POPULAR_HITS }
     }
 
     fn halve(&mut self) {
@@ -129,7 +127,7 @@ impl RecentHits {
         *cell = Cell::new(periods, before.saturating_add(hits), cell.check());
         let hits = cell.hits();
         self.skew.note(before, hits);
-        (hits >= POPULAR_HITS && periods < PERIODS && self.skew.stands_out(hits, self.values)).then_some(hits)
+        (periods < PERIODS && hits >= self.skew.bar(self.values)).then_some(hits)
     }
 
     /// Marks a key that has just had the last of so many `hits`.

@@ -106,7 +106,7 @@ fn among_even_reads_only_a_key_far_above_the_average_is_popular() {
         keys.iter().filter(|key| store.popular_hits(store.hash(key)).is_some()).count()
     };
     assert!(popular_after(&keys, 3) < VALUES / 100);
-    assert_eq!(popular_after(&keys[..10], 8), 10);
+    assert_eq!(popular_after(&keys[..10], 12), 10);
 }
 
 #[test]
