@@ -10,10 +10,9 @@ import os
 import sys
 import time
 from contextlib import ExitStack
-from pathlib import Path
 from statistics import median
 
-from lib.harness.nodes import Machine, Server
+from lib.harness.nodes import Machine, Server, loopback_bytes
 from lib.harness.wait import wait_for
 
 SECONDS = int(os.environ.get("SECONDS_EACH", "10"))
@@ -23,8 +22,7 @@ SETTLE = 15
 
 def counters(nodes: list[Server]) -> tuple[int, int]:
     """Nanoseconds of processor time, and bytes."""
-    sent = int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])
-    return sum(sum(node.thread_times().values()) for node in nodes), sent
+    return sum(sum(node.thread_times().values()) for node in nodes), loopback_bytes()
 
 
 def measure(count: int) -> None:

@@ -48,6 +48,10 @@ def free_port() -> int:
             return first
 
 
+def loopback_bytes() -> int:
+    return int(Path("/proc/net/dev").read_text().split("lo:")[1].split()[0])
+
+
 def serve_command(program: str, home: Path, port: int, host: str = LOOPBACK, peer_host: str = LOOPBACK) -> list[str]:
     if not shutil.which(program):
         sys.exit(f"error: {program} is missing: build it, or name the command in SHOAL")
