@@ -1,4 +1,6 @@
 //! Members come and go while requests go on.
+//!
+//! Larger clusters get a thread for each node. With fewer, a busy machine delays their heartbeats until they suspect each other.
 
 mod bad_neighbours;
 mod chaos;
@@ -128,7 +130,7 @@ async fn check(cluster: &TestCluster, through: usize, cells: Vec<Cell>) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn a_cluster_grows_and_shrinks_and_nobody_notices() {
     let mut cluster = start(3, 2, Duration::from_secs(60)).await;
     let load = Load::start(&[2, 3, 4].map(|i| cluster.resp(i)), 6, 3);
@@ -259,7 +261,7 @@ async fn a_node_takes_the_place_of_one_that_is_dead() {
     check(&cluster, 3, seen.cells).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn members_that_are_away_for_long_are_removed_as_long_as_others_can_take_their_place() {
     let mut cluster = start_with(5, 0, |config| config.dead_node_grace = Duration::from_secs(3)).await;
     let load = Load::start(&[0, 1].map(|i| cluster.resp(i)), 4, 3);
@@ -332,7 +334,7 @@ async fn a_node_joins_while_a_member_is_away_and_nobody_notices() {
     check(&cluster, 3, seen.cells).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn keys_get_more_owners_or_fewer_and_nobody_notices() {
     let cluster = start(5, 0, Duration::from_secs(60)).await;
     let load = Load::start(&[0, 1].map(|i| cluster.resp(i)), 4, 3);

@@ -66,7 +66,7 @@ fn stay(cluster: &TestCluster, node: usize, replaces: Option<NodeId>) -> JoinHan
     tokio::spawn(async move { coordinator.operations().members.stay(replaces.as_ref()).await })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 10)]
 async fn a_minority_with_a_quorum_is_cut_off_only_by_an_operator_or_with_accept_loss() {
     // The second has the longer grace: once it has cut off its pair, the first has had its time.
     let (mut waiting, accepting) = tokio::join!(five(false, GRACE), five(true, Duration::from_secs(12)));
@@ -96,7 +96,7 @@ async fn a_minority_with_a_quorum_is_cut_off_only_by_an_operator_or_with_accept_
     until_written(&waiting, &key).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn a_change_ends_without_silent_old_owners_and_they_tell_of_no_miss() {
     let cluster = five(false, Duration::ZERO).await;
     let (key, record) = (key_of_pair(&cluster), cluster.node(0).local().ring.record().unwrap());
@@ -115,7 +115,7 @@ async fn a_change_ends_without_silent_old_owners_and_they_tell_of_no_miss() {
     assert!(read.is_err(), "{read:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn a_node_that_is_to_stay_joins_again_unless_it_was_told_to_leave() {
     let cluster = start_with(4, 0, |config| {
         small(config);

@@ -85,7 +85,7 @@ async fn newcomers_take_the_places_of_machines_that_die_in_turn() {
     until_all_keys_are_read(&cluster, 4).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 10)]
 async fn a_dead_minority_is_removed_and_with_accept_loss_even_if_it_had_the_quorum_of_some_keys() {
     // Without zones, some vnodes have both as owners. With three, no vnode has, but one dead member is the other's only zone mate.
     let heal = async |members: usize, zones: usize, dead: [usize; 2]| {
