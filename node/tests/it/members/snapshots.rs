@@ -67,7 +67,12 @@ async fn a_whole_cluster_stops_and_goes_on_with_everything() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_returns_copies_only_what_it_has_missed_and_is_read_last_until_then() {
-    let mut cluster = start(|config| config.hint_window = Duration::ZERO).await;
+    let mut cluster = start(|config| {
+        config.hint_window = Duration::ZERO;
+        // When the others are slow, a read at ONE hedges, and the old copy comes last.
+        config.read_patience = config.request_timeout;
+    })
+    .await;
     let client = cluster.connect(0).await;
     let pairs = |count, value| String::from_iter((0..count).map(|n| format!(" k{n} {value}")));
     ask::<()>(&client, &format!("CL ALL MSET{}", pairs(300, "old"))).await.unwrap();
