@@ -45,7 +45,8 @@ def main() -> None:
     with ExitStack() as stack:
         machine = Machine(stack)
         nodes = whole([machine.node(n, 0, machine.seeds(range(3)), memory_mib=1024) for n in range(3)])
-        primary = machine.redis(PEER, "--repl-diskless-sync-delay", "0")
+        # The generator's values would compress far better than real ones.
+        primary = machine.redis(PEER, "--repl-diskless-sync-delay", "0", "--rdbcompression", "no")
         replica = machine.redis(PEER, "--replicaof", LOOPBACK, str(primary.port), "--repl-diskless-load", "swapdb")
         for server in nodes[0], primary:
             flags = [f"--ports={server.port}", f"--pids={server.process.pid}", f"--keys={KEYS}", "--pipeline=16", "--fill"]
