@@ -66,7 +66,7 @@ struct Skew {
     counted: u64,
     /// The sum of the earlier hits that each hit has found in its cell.
     found: u64,
-    /// The same for random values, times the number of values.
+    /// The earlier hits that reads of random values would have found, times the number of values.
     by_chance: u64,
 }
 
