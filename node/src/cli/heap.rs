@@ -57,6 +57,9 @@ async fn measure(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
 }
 
 async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
+    for node in nodes {
+        node.on_each_core(shoal_heap::cache_blocks).await;
+    }
     // The part of the excess that a compaction cannot reach, as far as is known.
     let mut floor = 0;
     let (mut next_release, mut next_compaction) = (Instant::now(), Instant::now());
