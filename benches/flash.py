@@ -37,6 +37,7 @@ from statistics import median
 from lib.harness.nodes import MEMORY_MIB, SHOAL, Machine, Server, free_port
 from lib.harness.resp import Connection
 from lib.harness.turns import TURNS, spread
+from lib.harness.wait import wait_for
 
 TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
 MEMCACHED = os.environ.get("MEMCACHED", "memcached")
@@ -176,9 +177,14 @@ def latency(machine: Machine) -> None:
     node = machine.alone(0, 16 * MEMORY_MIB)
     fill(node, 10 * FULL)
 
+    def are_in_memory() -> bool:
+        before = node.metric("flash_reads_total")
+        check(connect(node), range(HOT))
+        return node.metric("flash_reads_total") == before
+
     def p99(*others: str) -> float:
+        wait_for("reads have brought the hot values back from flash", are_in_memory)
         forget_pages(node)
-        turn(node, HOT, "--milliseconds=200")
         with subprocess.Popen(traffic(node, 10 * FULL, "--milliseconds=1500", *others), stdout=subprocess.DEVNULL) as load:
             time.sleep(0.2)
             measured = subprocess.check_output([*traffic(node, HOT, "--rate=5000", "--from-send")])
