@@ -221,7 +221,7 @@ impl Coordinator {
         let late =
             self.late_owners(&links, plan.vnode).unless(self.edited.has(view, key.as_bytes(), self.now()));
         let owners = plan.owners.iter().copied().filter(|owner| self.replicas.can_ask(view, *owner));
-        owners.min_by_key(|owner| late.lateness(*owner, now))
+        owners.min_by_key(|owner| (!view.is_ready(*owner), late.lateness(*owner, now)))
     }
 
     /// Differs from query to query.

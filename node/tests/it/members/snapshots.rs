@@ -1,14 +1,20 @@
 //! Nodes that stop in order leave their memory to their next start.
 
-use crate::support::cluster::{TestCluster, ask, at, eventually};
+use crate::support::{
+    cluster::{TestCluster, ask, at, eventually},
+    relay::{self, Fate},
+};
 use redis::aio::MultiplexedConnection;
 use shoal_membership::env::SnapshotFile as _;
 use shoal_node::{config::NodeConfig, store::EvictionPolicy};
 use shoal_proto::types::Consistency;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 async fn start(change: impl Fn(&mut NodeConfig)) -> TestCluster {
-    let mut cluster = TestCluster::prepare(3, change);
+    start_prepared(TestCluster::prepare(3, change)).await
+}
+
+async fn start_prepared(mut cluster: TestCluster) -> TestCluster {
     for i in 0..3 {
         cluster.nodes[i].snapshot = Some(Default::default());
         cluster.start_node(i).await;
@@ -69,7 +75,7 @@ async fn a_whole_cluster_stops_and_goes_on_with_everything() {
 async fn a_node_that_returns_copies_only_what_it_has_missed_and_is_read_last_until_then() {
     let mut cluster = start(|config| {
         config.hint_window = Duration::ZERO;
-        // When the others are slow, a read at ONE hedges, and the old copy comes last.
+        // On a busy machine both others may be silent for `read_patience`. The next test covers that case.
         config.read_patience = config.request_timeout;
     })
     .await;
@@ -85,6 +91,35 @@ async fn a_node_that_returns_copies_only_what_it_has_missed_and_is_read_last_unt
     cluster.wait_ready().await;
     assert_eq!(cluster.held(2), cluster.held(0));
     assert!(cluster.metric(2, "shoal_rebuild_entries_total") <= 100);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_returns_answers_with_its_old_copy_only_after_read_patience() {
+    const MISSED: &str = "a-missed-value";
+    let mut cluster = TestCluster::prepare(3, |config| config.hint_window = Duration::ZERO);
+    // Node 2 can neither copy this value nor read it from the others.
+    let answers = |_, bytes: &[u8]| match bytes.windows(MISSED.len()).any(|it| it == MISSED.as_bytes()) {
+        true => Fate::Lost,
+        false => Fate::Passed,
+    };
+    for node in &mut cluster.nodes[..2] {
+        relay::install_both_ways(&mut node.config, |_, _: &[u8]| Fate::Passed, answers).await;
+    }
+    let mut cluster = start_prepared(cluster).await;
+    let client = cluster.connect(0).await;
+    ask::<()>(&client, "CL ALL SET k old").await.unwrap();
+    cluster.stop_node(2).await;
+    ask::<()>(&client, &format!("CL QUORUM SET k {MISSED}")).await.unwrap();
+    cluster.start_node(2).await;
+    let own = cluster.connect(2).await;
+    // Its links learn their usual round trip.
+    for _ in 0..50 {
+        eventually("all owners answer", async || ask::<()>(&own, "CL ALL GET other").await.is_ok()).await;
+    }
+
+    let began = Instant::now();
+    assert_eq!(ask(&own, "CL ONE GET k").await, Ok("old".to_owned()));
+    assert!(began.elapsed() >= cluster.nodes[2].config.read_patience, "after {:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -153,7 +153,9 @@ impl Driver<'_, '_> {
         let (Stage::Reading(read), elapsed) = (&self.request.stage, self.batch.elapsed) else { return };
         let (late, now) = (self.late_owners(self.follows_edit()), self.batch.began + elapsed);
         let late = places_of(self.view().owners(self.request.vnode), |owner| late.is_late(owner, now));
-        if let among @ 1.. = read.stand_ins(late & !read.terms.leader)
+        // The copy of an owner that is catching up may be minutes old. It helps a quorum, but must not answer alone to save a millisecond.
+        let fit = if read.terms.required > 1 { read.terms.reachable } else { self.caught_up() };
+        if let among @ 1.. = read.stand_ins(late & !read.terms.leader) & fit
             && elapsed.saturating_sub(self.request.wake) <= TIMER_SLACK
             && self.batch.coordinator.may_add()
         {

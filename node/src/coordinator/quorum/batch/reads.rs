@@ -94,15 +94,22 @@ impl Driver<'_, '_> {
             terms.also = places_of(view.owners(vnode), |it| view.member(it).live && view.is_ready(it));
         }
         if levels.miss == Some(Consistency::One) {
-            terms.believed = places_of(view.owners(vnode), |it| {
-                if Some(it) == view.my_index() { !vnodes.is_behind() } else { view.is_ready(it) }
-            });
+            terms.believed = self.caught_up();
         } else if levels.miss.is_none()
             && self.batch.coordinator.replicas.local.is_sure_of_misses(vnode, self.batch.now.millis())
         {
             terms.believed = places_of(view.owners(vnode), |it| Some(it) == view.my_index());
         }
         is_led
+    }
+
+    /// The owners that are not known to have missed writes.
+    #[inline]
+    pub(super) fn caught_up(&self) -> Places {
+        let (view, vnodes) = (self.view(), &self.batch.coordinator.replicas.local.vnodes);
+        places_of(view.owners(self.request.vnode), |it| {
+            if Some(it) == view.my_index() { !vnodes.is_behind() } else { view.is_ready(it) }
+        })
     }
 
     /// Takes the steps of its read until that waits or ends.
