@@ -18,8 +18,9 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// How long members have to adopt the record before it is sent to them again.
+/// How long members have to adopt the record before it is sent to them again. It doubles up to the longest, so that a busy member is heard.
 const ADOPTION: Duration = Duration::from_millis(300);
+const ADOPTION_LONGEST: Duration = Duration::from_millis(1_200);
 /// The pause before that.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long members have to tell why they do not answer, and how many of the causes an error names.
@@ -140,6 +141,7 @@ impl Agreement {
         deadline: Instant,
     ) -> Result<u32, CoordinatorError> {
         let (mut adopted, mut unsaved, mut number) = (BTreeSet::new(), Unsaved::new(), record.number());
+        let mut timeout = ADOPTION;
         loop {
             let view = self.cluster.view();
             // This node has adopted it already.
@@ -151,7 +153,8 @@ impl Agreement {
                 unsaved.clear();
             }
             let missing = (0..record.members().len() as u16).filter(|member| !adopted.contains(member));
-            let until = deadline.min(Instant::now() + ADOPTION);
+            let until = deadline.min(Instant::now() + timeout);
+            timeout = ADOPTION_LONGEST.min(2 * timeout);
             adopted.extend(ring::tell(&self.replicas, &view, record, missing.collect(), until).await);
             let left = INQUIRY.min(deadline.saturating_duration_since(Instant::now()));
             unsaved.extend(self.unsaved(&view, &view.living() - &adopted, left).await);

@@ -24,8 +24,9 @@ mod undialled;
 mod verdicts;
 
 use crate::support::{
-    cluster::{TestCluster, at, eventually},
+    cluster::{PATIENCE, TestCluster, at, eventually},
     load::{Cell, Load},
+    relay::{self, Fate},
 };
 use shoal_node::{config::NodeConfig, coordinator::RequestOptions};
 use shoal_proto::types::{Consistency, NodeId};
@@ -174,6 +175,22 @@ async fn a_cluster_grows_and_shrinks_and_nobody_notices() {
             .await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_is_adopted_by_a_member_that_answers_slowly() {
+    let (mut cluster, is_slow) = (TestCluster::prepare(3, |_| ()), Arc::<AtomicBool>::default());
+    let delays = is_slow.clone();
+    relay::install(&mut cluster.nodes[2].config, move |_, _: &[u8]| match delays.load(Ordering::SeqCst) {
+        true => Fate::Delayed(Duration::from_millis(320)),
+        false => Fate::Passed,
+    })
+    .await;
+    let cluster = start_prepared(cluster).await;
+    is_slow.store(true, Ordering::SeqCst);
+    let options = RequestOptions { timeout: Some(PATIENCE), ..RequestOptions::default() };
+    let changed = cluster.node(0).coordinator().operations().members.set_replicas(2, &options).await.unwrap();
+    assert!(cluster.info(2).status().epoch >= changed.epoch);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
