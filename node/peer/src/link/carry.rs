@@ -443,6 +443,7 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
         }
         tokio::time::sleep(SWEEP).await;
         let now = Instant::now();
+        link.queue.lock().close_old_batch(now);
         let is_spared = |id, it: &InFlight| {
             link.is_bulk
                 && it.is_copy

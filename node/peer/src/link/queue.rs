@@ -28,6 +28,8 @@ use tokio::time::Instant;
 const USUAL_BYTES: usize = 512;
 /// Requests and batches that a peer may owe before it lags.
 const PROMPT: usize = 8;
+/// A batch takes operations only during the first of so many parts of its timeout.
+const OPEN_PART: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -38,6 +40,8 @@ pub(super) struct Queue {
     pub(super) batch_ops: usize,
     /// Bytes of the last batch. The next one is probably alike.
     pub(super) last_bytes: usize,
+    /// The last batch takes no further operations.
+    is_last_closed: bool,
 }
 
 pub(super) struct Queued {
@@ -292,6 +296,7 @@ impl Link {
         let flight = Flight::with_capacity(queue.last_bytes.clamp(USUAL_BYTES, limits::BATCH_BYTES));
         let cargo = Cargo::Batch { flight, opened: Instant::now(), timeout: Duration::ZERO };
         queue.items.push_back(Queued { cargo, slot });
+        queue.is_last_closed = false;
         Ok(())
     }
 
@@ -309,12 +314,37 @@ impl Link {
 }
 
 impl Queue {
+    /// Closes a batch that a silent or slow stream has kept waiting. A new operation in it would time out with the old ones.
+    pub(super) fn close_old_batch(&mut self, now: Instant) {
+        if let Some(Queued { cargo: Cargo::Batch { opened, timeout, .. }, .. }) = self.items.back() {
+            self.is_last_closed = now >= *opened + *timeout / OPEN_PART;
+        }
+    }
+
     #[inline]
     fn has_open_batch(&self) -> bool {
-        matches!(
-            self.items.back(),
-            Some(Queued { cargo: Cargo::Batch { flight: Flight { ops, .. }, .. }, .. })
-                if ops.len() < self.batch_ops && ops.as_bytes().len() < limits::BATCH_BYTES
-        )
+        !self.is_last_closed
+            && matches!(
+                self.items.back(),
+                Some(Queued { cargo: Cargo::Batch { flight: Flight { ops, .. }, .. }, .. })
+                    if ops.len() < self.batch_ops && ops.as_bytes().len() < limits::BATCH_BYTES
+            )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_that_has_waited_long_takes_no_further_operations() {
+        let (mut queue, opened) = (Queue { batch_ops: 8, ..Queue::default() }, Instant::now());
+        let cargo =
+            Cargo::Batch { flight: Flight::with_capacity(0), opened, timeout: Duration::from_secs(1) };
+        queue.items.push_back(Queued { cargo, slot: Arc::<Outstanding>::default().slot(0).unwrap() });
+        for (waited_ms, is_open) in [(20, true), (200, false)] {
+            queue.close_old_batch(opened + Duration::from_millis(waited_ms));
+            assert_eq!(queue.has_open_batch(), is_open, "after {waited_ms} ms");
+        }
     }
 }
