@@ -8,7 +8,8 @@ use redis::aio::MultiplexedConnection;
 use shoal_membership::env::SnapshotFile as _;
 use shoal_node::{config::NodeConfig, store::EvictionPolicy};
 use shoal_proto::types::Consistency;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 async fn start(change: impl Fn(&mut NodeConfig)) -> TestCluster {
     start_prepared(TestCluster::prepare(3, change)).await
