@@ -540,7 +540,7 @@ impl Shard {
         let before = self.read_times.bytes();
         self.read_times.grow(self.values().count, self.limits.bytes - self.limits.lent);
         if self.read_times.bytes() > before {
-            self.set_limits(self.limits);
+            self.shed_for_table();
         }
         self.read_times.get(hash)
     }

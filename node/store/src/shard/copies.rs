@@ -27,7 +27,7 @@ impl Shard {
         if self.copies.is_none() {
             let recent = RecentHits::new(self.limits.bytes / RECENT_HITS_PART);
             self.copies = Some(Copies { lists, recent, unreported: None });
-            self.set_limits(self.limits);
+            self.shed_for_table();
         }
     }
 
@@ -92,7 +92,7 @@ impl Shard {
             recent.resize(values, (self.limits.bytes - self.limits.lent) / RECENT_HITS_PART);
         }
         if recent.bytes() > before {
-            self.set_limits(self.limits);
+            self.shed_for_table();
         }
     }
 

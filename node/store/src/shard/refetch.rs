@@ -107,7 +107,7 @@ impl Shard {
     pub(crate) fn serve_refetch(&mut self, hash: u64, clock: Tag) {
         if self.refetches.served.is_empty() {
             self.refetches.served = vec![0; CELLS];
-            self.set_limits(self.limits);
+            self.shed_for_table();
         }
         let cell = &mut self.refetches.served[hash as usize % CELLS];
         *cell = clock.to_bits().max(*cell);

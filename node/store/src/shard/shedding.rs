@@ -49,6 +49,12 @@ impl Shard {
         }
     }
 
+    /// Makes room for a table that has grown. A large one counts like a lowered limit, so that this step stays short.
+    pub(super) fn shed_for_table(&mut self) {
+        self.set_limits(self.limits);
+        self.shed(EVICTIONS, Need::Limit);
+    }
+
     /// Takes a step towards the limit, if it is exceeded: evicts a few values.
     pub(super) fn catch_up(&mut self) -> bool {
         let victims = self.counters.evictions() + self.counters.spills;

@@ -184,6 +184,27 @@ fn a_refetch_brings_back_nothing_that_was_deleted_replaced_missed_or_has_expired
 }
 
 #[test]
+fn a_table_that_grows_in_a_full_store_displaces_values_at_once() {
+    let (store, keys) =
+        (store_with(MemoryPolicy::AllKeys(EvictionPolicy::Lru), BYTES, 0.05), keys("", 2 * VALUES));
+    write(&store, HERE, &keys);
+    let newest = keys.last().unwrap();
+    let growths: [(&str, &dyn Fn()); 4] = [
+        ("read times", &|| _ = store.last_read(newest.as_bytes())),
+        ("recent hits", &|| store.share_keys(|_| false)),
+        ("more recent hits", &|| _ = store.take_hits()),
+        ("refetches", &|| _ = store.serve_refetch(HERE, store.hash(newest), tag(8), NOW)),
+    ];
+    for (table, grow) in growths {
+        // A limit that leaves no byte free.
+        let limit = store.stats().charged_bytes();
+        store.set_max_bytes(limit);
+        grow();
+        assert!(store.stats().charged_bytes() <= limit, "{table}");
+    }
+}
+
+#[test]
 fn a_source_guards_the_writes_and_refuses_the_rounds_that_its_target_had_seen() {
     for (second, is_late) in [(7, true), (9, false)] {
         let (store, key) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), key("a"));
