@@ -21,7 +21,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         let fastest = history.wall(miss.end.plus(history.clock_bound));
         let is_gone = is_deleted(history, miss.key, tag)
             || history.may_be_flushed(touched, miss.end)
-            || (tag != touched && is_replaced(history, miss, touched));
+            || (tag != touched && is_replaced(history, miss, touched, fastest));
         (lives(expires_at, fastest) && !is_gone).then(|| {
             let what = format!("{miss} came after {touch}");
             Violation::on("lifetime", history, miss.key, miss.end, what)
@@ -48,10 +48,16 @@ fn is_deleted(history: &History, key: KeyId, tag: Tag) -> bool {
     deletions.filter(|deletion| deletion.may_have_happened()).any(|deletion| deletion.is_of(tag))
 }
 
-/// The tombstone of a round does not name the version that it follows. That may be a later one than `touched`.
-fn is_replaced(history: &History, miss: &Operation, touched: Tag) -> bool {
-    let mut earlier = history.on(miss.key).filter(|it| it.start <= miss.end && it.may_have_happened());
-    earlier.any(|it| it.action == Action::Delete && it.own_tag() > Some(touched))
+/// The tombstone of a round does not name the version that it follows. That may be a later one than `touched`: a deletion, or a
+/// value that has expired by `now`.
+fn is_replaced(history: &History, miss: &Operation, touched: Tag, now: UnixMillis) -> bool {
+    let mut earlier = history.on(miss.key).filter(|it| it.start <= miss.end);
+    earlier.any(|it| match it.answer {
+        Answer::Acknowledged { tag, expires_at, .. } => {
+            tag > touched && (it.action == Action::Delete || !lives(expires_at, now))
+        }
+        _ => false,
+    })
 }
 
 #[cfg(test)]
@@ -76,13 +82,17 @@ mod tests {
     }
 
     #[test]
-    fn the_tombstone_of_a_round_ends_a_value_only_after_its_flush_or_deletion() {
+    fn the_tombstone_of_a_round_ends_a_value_only_after_something_else_has_ended_it() {
         let of_round = (1..).map(|bits| (1 << bits) - 1).find(|it| is_raised(tag(5), tag(*it))).unwrap();
         let missed = || miss_of(1, 11..12, of_round);
         assert_eq!(early(vec![touch(1, 2..3, 5), missed()]), 1);
         assert_eq!(early(vec![touch(1, 2..3, 5), flush(4..5, 6), missed()]), 0);
         assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 6), missed()]), 0);
         assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 4), missed()]), 1, "an older deletion");
+        let after = |write| early(vec![touch(1, 2..3, 5), write, missed()]);
+        assert_eq!(after(write(1, 4..5, 6).expiring(0)), 0);
+        assert_eq!(after(write(1, 4..5, 4).expiring(0)), 1, "an older value has expired");
+        assert_eq!(after(write(1, 4..5, 6).expiring(10_000)), 1, "the newer value lives");
     }
 
     #[test]
