@@ -82,7 +82,7 @@
 //!   it still meets the situation.
 //!
 //! `cargo test --workspace --test simulation -- --ignored` runs seeds and scripts that must meet every situation of `hooks::SITUATIONS`.
-//! `SHOAL_SIM_SEEDS=500` runs more seeds. `CARGO_PROFILE_SIM_OPT_LEVEL=2` speeds up long runs.
+//! `SHOAL_SIM_SEEDS=500` runs more seeds.
 
 pub mod atomic;
 pub mod calls;
