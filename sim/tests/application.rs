@@ -9,6 +9,8 @@ mod failures;
 mod hosts;
 #[path = "application/latency.rs"]
 mod latency;
+#[path = "application/redelivery.rs"]
+mod redelivery;
 #[path = "application/round_trips.rs"]
 mod round_trips;
 #[expect(unreachable_pub, reason = "it is the root of a crate")]

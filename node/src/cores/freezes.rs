@@ -85,7 +85,7 @@ impl Freezes {
 
     /// How many there have been. To ask is a sign of life.
     #[inline]
-    fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         if self.now().saturating_sub(self.alive.load(SeqCst)) >= NOTED_EVERY_MS {
             self.note_life();
         }

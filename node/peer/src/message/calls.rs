@@ -118,7 +118,7 @@ calls! {
     8 ConfirmWrites -> Vec<NodeId>;
     /// Has the node undo an attempt of `client` at a blocking pop if the caller dies. The reply says whether it has room.
     9 KeepPop { client: u64, number: OperationNumber, program: Arc<Program> } -> bool;
-    /// The number that tells the node's present start from others.
+    /// The number that tells the node's present start from others. A freeze changes it too.
     10 GetStartId -> u64;
 
     /// How many subscriptions a message on `channel` would reach.
