@@ -6,10 +6,10 @@ from pathlib import Path
 
 SCENARIOS = [
     "connect", "set, get", "binary", "delete", "expiry", "batch", "pipeline", "level", "refusal", "node killed",
-    "password, TLS", "copies",
+    "password, TLS", "copies", "8 MiB",
 ]  # fmt: skip
-# Not all clients can keep copies of what they read.
-RARE = {"copies"}
+# Not all clients can keep copies of what they read, and only grpc-js tries the largest value.
+RARE = {"copies", "8 MiB"}
 
 
 def read(file):
