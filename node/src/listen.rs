@@ -540,10 +540,11 @@ async fn close_backlog(listener: &TcpListener) {
     (0..=limits::BACKLOG).map_while(|_| listener.accept().ok()).for_each(drop);
 }
 
+/// A simulated accept takes a millisecond. One after the other, they would also close the connections that come after the freeze.
 #[cfg(madsim)]
 async fn close_backlog(listener: &TcpListener) {
-    while let Ok(Ok(_)) = tokio::time::timeout(std::time::Duration::from_millis(2), listener.accept()).await {
-    }
+    let waiting = futures::future::join_all((0..=limits::BACKLOG).map(|_| listener.accept()));
+    drop(tokio::time::timeout(std::time::Duration::from_millis(2), waiting).await);
 }
 
 /// Has the operating system ask after a client that is silent for `time`, as often as Redis does.
