@@ -191,13 +191,17 @@ impl Caller {
             greeted => return greeted,
         }
         let grpc = self.shake_hands(self.open_call(address).await?, rng, on_timeout).await?;
-        // The peer may have started between the two attempts.
+        // The peer may have started or thawed between the two attempts.
         let socket = self.connect.socket(address).await?;
-        self.shake_hands(stream::frames(socket), rng, on_timeout).await.or_else(|error| {
-            let peer = &self.target;
-            tracing::warn!(target: LOG, %peer, %error, "peer link falls back to gRPC, which is slower: a proxy may block frames");
-            Ok(grpc)
-        })
+        match self.shake_hands(stream::frames(socket), rng, on_timeout).await {
+            Err(error @ LinkError::Stream(StreamError::NoFrames)) => {
+                let peer = &self.target;
+                tracing::warn!(target: LOG, %peer, %error, "peer link falls back to gRPC, which is slower: a proxy may block frames");
+                Ok(grpc)
+            }
+            // Any other failure shows that frames arrive.
+            greeted => greeted,
+        }
     }
 
     async fn open_call(&self, address: &str) -> Result<Ends, LinkError> {
