@@ -44,8 +44,22 @@ async fn consumers_of_long_collections_are_followed_without_copies() {
     run(source, "LMOVE jobs active LEFT RIGHT; RPOPLPUSH jobs active").await;
     redis.wait("waits").await;
     assert!(redis.dumps().await <= 3, "only the destination is copied");
-    run(source, "LMOVE active jobs RIGHT LEFT; LPUSH inbox 0; RPOPLPUSH inbox jobs").await;
-    redis.wait("waits").await;
+
+    // A list is a queue from its first move on, and its next copy shows that a push may create it. Each step gets a batch of its
+    // own, because the number of copies depends on where batches end.
+    for (step, copies) in [
+        ("LMOVE active jobs RIGHT LEFT", 0),
+        ("LPUSH inbox 0", 1),
+        ("RPOPLPUSH inbox jobs", 0),
+        // With the two lists that it feeds.
+        ("LPUSH inbox 1", 3),
+        ("RPOPLPUSH inbox jobs", 0),
+    ] {
+        let before = redis.dumps().await;
+        run(source, step).await;
+        redis.wait("waits").await;
+        assert_eq!(redis.dumps().await - before, copies, "{step}");
+    }
 
     let copies = redis.dumps().await;
     for _ in 0..5 {
