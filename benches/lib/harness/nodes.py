@@ -23,6 +23,7 @@ from .wait import poll, wait_for
 TARGET = Path(__file__).resolve().parents[3] / "target"
 LOOPBACK = "127.0.0.1"
 MEMORY_MIB = 256
+SECRET = "a secret of these scripts"
 # Those of a node, in the order of their numbers.
 PORTS = ["resp", "http", "grpc", "gossip"]
 # Below the ports of outgoing connections, so that none of these takes the port of a server that starts or restarts.
@@ -71,7 +72,7 @@ class Server:
         stack.callback(self.stop, kill=True)
 
     def start(self) -> None:
-        variables = os.environ | {"SHOAL_SECRET": "a secret of these scripts"}
+        variables = os.environ | {"SHOAL_SECRET": SECRET}
         with self.log.open("ab") if self.log else nullcontext() as output:
             self.process = subprocess.Popen(self.command, stdout=output, stderr=output, env=variables)
 

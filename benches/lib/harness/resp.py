@@ -69,7 +69,7 @@ class Connection:
     def frame(self) -> Frame:
         line = self.line()
         kind, rest = line[0], line[1:]
-        if kind not in "$*~%" or rest == "-1":
+        if kind not in "$*~%>" or rest == "-1":
             return line
         if kind != "$":
             return [kind, *(self.frame() for _ in range(int(rest) * (2 if kind == "%" else 1)))]

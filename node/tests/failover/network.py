@@ -36,17 +36,26 @@ def ip(*commands: str) -> None:
         subprocess.run(["ip", *command.split()], check=True)
 
 
-def create() -> None:
+def create(nodes: range = NODES) -> None:
     """Builds both networks. The caller has namespaces of its own for mounts and for the network."""
     subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
-    ip("link set lo up", "link add peers up type bridge")
+    ip("link set lo up")
     # Without an address of its own, a bridge takes that of a port.
     ip("link add clients address 02:78:00:00:00:01 up type bridge", "address add 10.78.0.1/24 dev clients")
-    for node in NODES:
+    ip("link add peers address 02:78:00:00:01:01 up type bridge", "address add 10.78.1.1/24 dev peers")
+    for node in nodes:
         ip(f"netns add n{node}", f"-n n{node} link set lo up")
         for bridge, address in [("clients", host(node)), ("peers", peer(node))]:
             ip(f"link add {bridge}{node} up master {bridge} type veth peer name to-{bridge} netns n{node}")
             ip(f"-n n{node} address add {address}/24 dev to-{bridge}", f"-n n{node} link set to-{bridge} up")
+
+
+def cut(node: int, bridge: str = "peers") -> None:
+    ip(f"link set {bridge}{node} nomaster")
+
+
+def heal(node: int, bridge: str = "peers") -> None:
+    ip(f"link set {bridge}{node} master {bridge}")
 
 
 def wait(condition: Callable[[], object], patience: float = PATIENCE) -> bool:
@@ -99,7 +108,7 @@ class Cluster:
 
     def strike(self, fault: str, node: int) -> None:
         if fault == "cut":
-            ip(f"link set peers{node} nomaster")
+            cut(node)
         else:
             self.nodes[node].process.send_signal({"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "restart": signal.SIGTERM}[fault])
         if fault in ("kill", "restart"):
@@ -107,7 +116,7 @@ class Cluster:
 
     def mend(self, fault: str, node: int) -> None:
         if fault == "cut":
-            ip(f"link set peers{node} master peers")
+            heal(node)
         elif fault == "freeze":
             self.nodes[node].process.send_signal(signal.SIGCONT)
         else:

@@ -1,0 +1,84 @@
+"""Runs pairs of a state and an event, several at once. Each has a process and a network of its own. Start it with run.sh."""
+
+import argparse
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatch
+from pathlib import Path
+
+from events import EVENTS
+from lib.harness.nodes import TARGET
+from states import STATES
+
+HERE = Path(__file__).resolve().parent
+# Seconds. A pair takes about one minute.
+LONGEST = 900
+QUICK_PAIRS = 6
+
+
+def some_pairs(seed: int) -> list[str]:
+    """No state and no event comes twice."""
+    chance = random.Random(seed)
+    return ["/".join(it) for it in zip(chance.sample(list(STATES), QUICK_PAIRS), chance.sample(list(EVENTS), QUICK_PAIRS), strict=True)]
+
+
+def previous_release() -> str:
+    script = HERE.parent / "released/previous.sh"
+    subprocess.run([script], check=True)
+    [commit] = re.findall(r"COMMIT=(\w{7})", script.read_text())
+    return os.environ.get("SHOAL_PREVIOUS") or str(TARGET / f"released/shoal-{commit}")
+
+
+def is_clean(pair: str, seed: int, logs: Path) -> bool:
+    folder, began = logs / pair.replace("/", "+"), time.monotonic()
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    # The namespace for processes ends the nodes, however the pair ends.
+    command = ["unshare", "-nmp" if os.geteuid() == 0 else "-rnmp", "--kill-child", "--mount-proc"]
+    command += [sys.executable, str(HERE / "pair.py"), *pair.split("/"), str(seed), str(folder)]
+    with (folder / "findings.txt").open("w") as output:
+        try:
+            has_passed = subprocess.run(command, stdout=output, stderr=output, timeout=LONGEST, check=False).returncode == 0
+        except subprocess.TimeoutExpired:
+            has_passed = False
+    report = (folder / "findings.txt").read_text() + ("" if has_passed else f"  the logs are in {folder}\n")
+    print(f"{'ok' if has_passed else 'FAILED'} {pair} after {time.monotonic() - began:.0f} s\n{report}", end="", flush=True)
+    shutil.rmtree(folder if has_passed else folder / "data", ignore_errors=True)
+    return has_passed
+
+
+def main() -> int:
+    lists = f"States: {', '.join(STATES)}. Events: {', '.join(EVENTS)}."
+    parser = argparse.ArgumentParser(prog="run.sh", epilog=lists)
+    parser.add_argument("patterns", nargs="*", metavar="STATE/EVENT", help="may have wildcards")
+    parser.add_argument("--quick", action="store_true", help=f"run {QUICK_PAIRS} pairs")
+    parser.add_argument("--seed", type=int, default=1, help="chooses those pairs, the keys, and the order and nodes of changes")
+    parser.add_argument("--jobs", type=int, help="pairs at once; they mostly wait")
+    parser.add_argument("--logs", type=Path, default=TARGET / "crossed", help="where failed pairs leave their logs")
+    options = parser.parse_args()
+    pairs = some_pairs(options.seed) if options.quick else [f"{state}/{event}" for event in EVENTS for state in STATES]
+    for pattern in options.patterns:
+        if not any(fnmatch(pair, pattern) for pair in pairs):
+            parser.error(f"no pair matches {pattern}. {lists}")
+    pairs = [pair for pair in pairs if any(fnmatch(pair, pattern) for pattern in options.patterns or ["*"])]
+    if any(STATES[pair.split("/")[0]].old_nodes for pair in pairs):
+        os.environ["SHOAL_PREVIOUS"] = previous_release()
+    began = time.monotonic()
+    with ThreadPoolExecutor(options.jobs or (3 if options.quick else 5 * len(os.sched_getaffinity(0)))) as pool:
+        verdicts = list(pool.map(lambda pair: is_clean(pair, options.seed, options.logs.resolve()), pairs))
+    print(
+        f"{sum(verdicts)} of {len(pairs)} pairs are clean: {time.monotonic() - began:.0f} s, {sum(os.times()[:4]):.0f} s of processor time"
+    )
+    if failed := [pair for pair, verdict in zip(pairs, verdicts, strict=True) if not verdict]:
+        print(f"To repeat the others: node/tests/crossed/run.sh --seed {options.seed}", *failed)
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
