@@ -50,7 +50,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// Time between two looks at the nodes.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The hook by which the handshake of a node offers no more than the last release does.
+/// The hook by which the handshake of a node offers only the lowest protocol.
 const OLD_PROTOCOL: &str = "speaks the oldest protocol";
 
 /// The hook by which a node gossips, but nobody can dial it.
@@ -595,7 +595,7 @@ struct Boot {
     /// The `max_memory` of the next start.
     memory: Arc<AtomicU64>,
     boots: AtomicU64,
-    /// It speaks the protocol of the last release at its first start, and at every second one from there.
+    /// It speaks the lowest protocol at its first start, and at every second one from there.
     begins_old: bool,
     running: Slot,
 }

@@ -119,7 +119,7 @@ pub struct Options {
     pub profile: Profile,
     /// Nodes, all of them founding members.
     pub nodes: usize,
-    /// Those that speak the peer protocol of the last release. Each restart upgrades such a node, or takes it back.
+    /// Those that speak the lowest peer protocol. Each restart upgrades such a node, or takes it back.
     pub old_nodes: BTreeSet<usize>,
     /// Owners per key.
     pub replicas: usize,

@@ -139,5 +139,10 @@ const _: () = {
         let _: Vec<Result<shoal_proto::types::Output, String>> =
             SimRedis::new(cluster).pipeline(0, lines, Duration::ZERO).await;
     };
+    let _ = async |cluster: shoal_sim::SimCluster, wire: shoal_membership::hooks::Wire| {
+        cluster.set_memory(0_usize, 0_u64);
+        cluster.set_wire(0_usize, wire).await;
+        let _: std::sync::Arc<shoal_node::RunningNode> = cluster.node(0_usize);
+    };
     let _: fn(Report, Evidence) -> Outcome = |report, evidence| Outcome { report, evidence };
 };

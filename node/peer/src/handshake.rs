@@ -19,7 +19,7 @@ use std::fmt;
 pub const PROTOCOL_LOWEST: u32 = 4;
 /// The highest peer protocol this node speaks.
 pub const PROTOCOL_HIGHEST: u32 = 5;
-/// The last release, which is the only one that shares a cluster with this one.
+/// The release that speaks both the lowest protocol and the one before it.
 const UPGRADE_THROUGH: &str = "0.1.3";
 /// The first protocol whose streams remember scripts, and whose edits in place have compact patches.
 pub(crate) const PROTOCOL_OF_SCRIPTS: u32 = 5;
@@ -246,7 +246,7 @@ impl Identity {
         }
     }
 
-    /// The simulation holds nodes to the protocol of the last release.
+    /// The simulation holds nodes to the lowest protocol.
     fn highest_protocol(&self) -> u32 {
         if buggify("speaks the oldest protocol", self.node_id.as_str()) {
             PROTOCOL_LOWEST

@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
-readonly COMMIT=6411937dba6c0c885419a5718161aa8868d7029a
+readonly COMMIT=72656bf5e1e2d3bdcaaabef49c8d506969b36dc0
 readonly COMMAND=$PWD/target/released/shoal-${COMMIT:0:7}
 
 build() {

@@ -105,6 +105,11 @@ def edits_at_one(node: Server) -> None:
     write(node, jobs + ["LPOP jobs"] * 500, database=4, level="DEFAULT")
 
 
+def locks(node: Server) -> None:
+    # The longest lock lasts ten years, and the archive is to last longer.
+    write(node, ["SHOAL.LOCK held 900000", f"EXPIREAT held {EXPIRY}", f"SET like-a-lock lock:1798800000000001 NX EXAT {EXPIRY}"])
+
+
 # What each release has added.
 CONTENTS = {
     "fefa150": strings,
@@ -112,6 +117,7 @@ CONTENTS = {
     "25a8092": streams_and_long_lists,
     "0ac8feb": compressed_values_and_levels,
     "6411937": edits_at_one,
+    "72656bf": locks,
 }
 
 

@@ -1,7 +1,7 @@
 //! What `node/tests/released/record.py` has had each release store.
 
 use crate::{
-    protocols::databases::check,
+    protocols::databases::{ask, check},
     security::users::refused,
     support::{child, cluster::connect, raw::Raw},
 };
@@ -21,11 +21,12 @@ pub(super) enum Release {
     Streams,
     Levels,
     EditsAtOne,
+    Locks,
 }
 
 impl Release {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Strings, Self::Collections, Self::Streams, Self::Levels, Self::EditsAtOne];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Strings, Self::Collections, Self::Streams, Self::Levels, Self::EditsAtOne, Self::Locks];
     pub(super) const LAST: Self = Self::ALL[Self::ALL.len() - 1];
 
     pub(super) fn and_later(self) -> impl Iterator<Item = Self> {
@@ -39,6 +40,7 @@ impl Release {
             Self::Streams => "25a8092",
             Self::Levels => "0ac8feb",
             Self::EditsAtOne => "6411937",
+            Self::Locks => "72656bf",
         }
     }
 
@@ -50,6 +52,7 @@ impl Release {
             Self::Streams => 2 * 100 + 1,
             Self::Levels => 600 + 2,
             Self::EditsAtOne => 100,
+            Self::Locks => 2,
         }
     }
 }
@@ -92,6 +95,7 @@ pub(super) async fn check_data(release: Release, node: &ListenAddresses, level: 
                 check_edits_at_one(client, node).await;
                 database_levels.push("4 ONE ONE ONE ONE");
             }
+            Release::Locks => check_locks(client).await,
         }
         check(client, "SELECT 0", "OK").await;
         key_count += part.added_keys();
@@ -187,6 +191,14 @@ async fn check_edits_at_one(client: &mut MultiplexedConnection, node: &ListenAdd
         redis::pipe().lrange("jobs", 0, -1).hgetall("tally").query_async(client).await.unwrap();
     assert!(jobs.into_iter().eq(500..2_000));
     assert_eq!(tally, (0..10).map(|field| (field, 200)).collect());
+}
+
+async fn check_locks(client: &mut MultiplexedConnection) {
+    let held = ask(client, "GET held").await;
+    assert!(held.strip_prefix("lock:").is_some_and(|token| token.parse::<u64>().is_ok()), "{held}");
+    check(client, "EXPIRETIME held; SHOAL.LOCK held 1", &format!("{EXPIRY}; nil")).await;
+    check(client, "GET like-a-lock; EXPIRETIME like-a-lock", &format!("lock:1798800000000001; {EXPIRY}"))
+        .await;
 }
 
 pub(super) async fn check_values(
