@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .doc("channel message", "Sends a message to subscribers on all nodes")
         .code(|w, a| publish(w, a, MessageKind::Plain))
         .channels(Channels::First)
-        .flags(PUBSUB | ANY_TIME | FAST | MAY_WRITE | AFTER_COMMIT),
+        .flags(PUBSUB | ANY_TIME | FAST | MAY_WRITE),
     Command::container("PUBSUB", "Describes the subscriptions", SUBCOMMANDS).group("pubsub"),
     Command::node("PUNSUBSCRIBE", -1, Handler::Unsubscribe(Subscription::Pattern))
         .doc("[pattern ...]", "Ends subscriptions to patterns")
@@ -31,7 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .channels(Channels::First)
         .on(FIRST)
         .uses(KeyUse::Channel)
-        .flags(PUBSUB | ANY_TIME | FAST | MAY_WRITE | AFTER_COMMIT),
+        .flags(PUBSUB | ANY_TIME | FAST | MAY_WRITE),
     Command::node("SSUBSCRIBE", -2, Handler::Subscribe(Subscription::ShardChannel))
         .doc("shardchannel [shardchannel ...]", "Subscribes to shard channels")
         .channels(Channels::All)

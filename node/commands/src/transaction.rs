@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(TRANSACTION | NO_SCRIPT | ANY_TIME | FAST | ALLOW_BUSY | UNQUEUED),
     Command::node("UNWATCH", 1, Handler::Unwatch)
         .doc("", "Forgets the watched keys")
-        .flags(TRANSACTION | NO_SCRIPT | ANY_TIME | FAST | ALLOW_BUSY | AFTER_COMMIT),
+        .flags(TRANSACTION | NO_SCRIPT | ANY_TIME | FAST | ALLOW_BUSY),
     Command::node("WATCH", -2, Handler::Watch)
         .doc("key [key ...]", "Lets the next EXEC fail if one of the keys changes")
         .on(ALL)

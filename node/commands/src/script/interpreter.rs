@@ -180,7 +180,13 @@ impl Interpreter {
         })?;
         meter::charge(&self.lua, 0)?;
         if has_returned {
-            return Ok(convert::to_output(&self.lua, &value, is_resp3)?);
+            return Ok(match convert::to_output(&self.lua, &value, is_resp3)? {
+                // A coordinator runs a script again after these errors, which say that it has changed nothing.
+                Output::Error(why) if why == crate::OUT_OF_TIME || why == crate::REBUILDING => {
+                    Output::Error(format!("{why} script: {name}"))
+                }
+                output => output,
+            });
         }
         let why = self.error_text(value, kind, line)?;
         let text = format!("{why} script: {name}, on @{}.", library::place(kind.file(), line));

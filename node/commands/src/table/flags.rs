@@ -97,8 +97,6 @@ flags! {
     UNQUEUED,
     /// Is refused after `MULTI`.
     NOT_IN_MULTI,
-    /// Changes no key, and runs after the atomic operation of its transaction. So a message follows the writes that it announces.
-    AFTER_COMMIT,
     /// Its code serves scripts only. Clients and transactions get the node's own reply.
     SCRIPT_CODE,
     /// Joins its pipelined neighbours on the same key in one atomic operation. Its reply must be short, since one receipt holds

@@ -159,3 +159,75 @@ async fn a_transaction_of_one_read_needs_a_quorum() {
         assert!(answer.contains("QUORUM"), "{read}: {answer}");
     }
 }
+
+/// The reply to `EXEC`.
+async fn exec(client: &mut MultiplexedConnection, commands: &str) -> String {
+    let replies = ask(client, &format!("MULTI; {commands}; EXEC")).await;
+    replies.rsplit_once("QUEUED; ").unwrap().1.into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_without_keys_leave_a_transaction_whole() {
+    let cluster = TestCluster::start(3).await;
+    let keyless = "SELECT 0; SELECT 99; SELECT 1, SELECT 0; CLIENT SETNAME a; CLIENT ID; CL; CL QUORUM; SHOAL.OUTCOME OFF; HELLO 2; \
+                   AUTH default any; ACL WHOAMI; INFO cluster; ROLE; CONFIG GET maxmemory; COMMAND COUNT; CLUSTER KEYSLOT a; \
+                   READWRITE; SCRIPT EXISTS 00; SCRIPT LOAD return; SCRIPT FLUSH; FUNCTION LIST; SLOWLOG LEN; PUBSUB NUMPAT; \
+                   PUBLISH a b; WAIT 0 0; OBJECT HELP; PING; TIME; UNWATCH";
+    let client = &mut cluster.connect(0).await;
+    for command in keyless.split("; ").map(|it| it.replace(',', ";")) {
+        for first in ["UNWATCH", "WATCH n"] {
+            check(client, first, "OK").await;
+            let reply = exec(client, &format!("INCR n; {command}; DECR n")).await;
+            assert!(reply.starts_with("[1 ") && reply.ends_with(" 0]"), "{first}, {command}: {reply}");
+        }
+    }
+    join_all((0..3).map(async |node| {
+        let client = &mut cluster.connect(node).await;
+        for _ in 0..20 {
+            assert_eq!(exec(client, "INCR n; SELECT 0; DECR n").await, "[1 OK 0]");
+        }
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_of_a_transaction_see_the_effect_of_those_without_keys() {
+    let cluster = TestCluster::start(1).await;
+    let client = &mut cluster.connect(0).await;
+    let source = "return(redis.call('INCR',KEYS[1]))";
+    let sha = shoal_node::program::digest(source.as_bytes());
+    let unknown = "No matching script. Please use EVAL.";
+    for (first, commands, reply) in [
+        ("WATCH n", "SELECT 1; INCR n; INCR n; SELECT 0", "[OK 1 2 OK]"),
+        ("UNWATCH", "GET n; SELECT 1; GET n; SELECT 0", "[nil OK 2 OK]"),
+        ("WATCH n; SET n 0", "SELECT 1; INCR n", "nil"),
+        ("WATCH n", "INCR n; KEYS *; GET n", "[1 [n] 1]"),
+        ("UNWATCH", "INCR n; KEYS *; DEL n", "[2 [n] 1]"),
+        ("WATCH n", &format!("SCRIPT LOAD {source}; EVALSHA {sha} 1 n; DECR n"), &format!("[{sha} 1 0]")),
+        ("UNWATCH", &format!("INCR n; SCRIPT FLUSH; EVALSHA {sha} 1 n"), &format!("[1 OK {unknown}]")),
+        (
+            "UNWATCH",
+            &format!("EVALSHA {sha} 1 n; SCRIPT LOAD {source}; EVALSHA {sha} 1 n; DECR n"),
+            &format!("[{unknown} {sha} 2 1]"),
+        ),
+    ] {
+        ask(client, first).await;
+        assert_eq!(exec(client, commands).await, reply, "{commands}");
+    }
+    check(client, "ACL SETUSER reader on >a-long-password-of-the-reader ~* +@read", "OK").await;
+    let reply = exec(client, "INCR n; AUTH reader a-long-password-of-the-reader; INCR n").await;
+    assert!(reply.starts_with("[2 OK ") && reply.contains("no permissions"), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_runs_once_whatever_error_it_returns() {
+    let cluster = TestCluster::start(3).await;
+    let client = &mut cluster.connect(0).await;
+    for text in [shoal_commands::OUT_OF_TIME, shoal_commands::REBUILDING] {
+        let mut script = redis::cmd("EVAL");
+        script.arg("redis.call('INCR', KEYS[1]) return {err = ARGV[1]}").arg(1).arg("n").arg(text);
+        let error = script.exec_async(client).await.unwrap_err().to_string();
+        assert!(error.contains(text.split_once(' ').unwrap().1), "{error}");
+        check(client, "GETDEL n", "1").await;
+    }
+}

@@ -16,9 +16,22 @@ use std::sync::Arc;
 
 /// `SELECT index`
 pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let (database, backend) = (numbered(integer(request.argument(1))?)?, &context.frontend.backend);
-    context.session.select(database, backend.databases(), &**backend);
+    switch(context.frontend, context.session, request)?;
     context.writer.ok();
+    Ok(())
+}
+
+/// The effect of `SELECT` on the session.
+pub(super) fn switch(
+    frontend: &RespFrontend,
+    session: &mut Session,
+    request: &Request,
+) -> Result<(), CommandError> {
+    session.select(
+        numbered(integer(request.argument(1))?)?,
+        frontend.backend.databases(),
+        &*frontend.backend,
+    );
     Ok(())
 }
 

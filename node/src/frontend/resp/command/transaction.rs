@@ -2,6 +2,7 @@
 //!
 //! `EXEC` runs the commands as one atomic operation if [`step`] finds that it can, and else one after another.
 
+mod preview;
 mod step;
 mod watch;
 

@@ -1,12 +1,13 @@
 //! Chooses the commands of a transaction that run as one atomic operation.
 
+use super::preview::{Preview, is_keyless};
 use crate::{
     coordinator::CoordinatorError,
     frontend::{
         Command,
         resp::{
             RespFrontend,
-            command::{CommandError, Prepared, has_level, prepare},
+            command::{CommandError, Prepared, has_level},
             plan::Plan,
             session::Session,
             transaction::Transaction,
@@ -17,16 +18,17 @@ use crate::{
 use shoal_commands::{
     program,
     table::{
-        self,
-        flags::{AFTER_COMMIT, LISTS},
+        self, Route,
+        flags::{LISTS, READ_ONLY},
     },
     transaction::{Bundle, Watched},
 };
 use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
 use std::sync::Arc;
 
-const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
-                         it must fit one atomic operation: at most 16,384 keys and 9 MiB";
+const UNGUARDED: &str = "after WATCH, each command must have all or none of its keys in the watched hash slot, and those in \
+                         it must fit one atomic operation: one database, at most 16,384 keys and 9 MiB, no flush, and no \
+                         listing of keys or change of users or settings ahead of them";
 const TOO_MANY_READS: &str = "reads in one hash slot must fit one atomic operation, at most 16,384 keys and 9 MiB; \
                               send more without MULTI";
 
@@ -60,10 +62,7 @@ pub(super) fn choose(
     transaction: &Transaction,
     watched: &[Watched],
 ) -> Result<Option<(Program, Step)>, CommandError> {
-    let (now, keyspace) = (frontend.backend.now(), session.keyspace);
-    let commands =
-        transaction.requests().map(|request| (request, prepare(frontend, session, request.clone(), now)));
-    match bundle(frontend, keyspace, commands, watched) {
+    match bundle(frontend, Preview::new(frontend, session), transaction, watched) {
         Some((Some(program), step)) => {
             Ok((!program.keys.is_empty() && step.is_useful()).then_some((program, step)))
         }
@@ -77,20 +76,27 @@ pub(super) fn choose(
 
 /// Joins the commands on one slot. Only a transaction with watched keys may have commands on other slots as well. There is no
 /// program if they exceed its limits.
-fn bundle<'a>(
+fn bundle(
     frontend: &RespFrontend,
-    keyspace: Keyspace,
-    commands: impl Iterator<Item = (&'a Request, Prepared)>,
+    mut preview: Preview<'_>,
+    transaction: &Transaction,
     watched: &[Watched],
 ) -> Option<(Option<Program>, Step)> {
     let slot_of = |named: &NamedKey| frontend.slot_of(named.key.as_bytes());
     let mut slot = watched.first().map(|first| slot_of(&first.named));
     let mut bundle = Bundle::default();
     let mut step = Step { is_required: slot.is_some(), ..Step::default() };
-    // A script finds its keys in the database of the operation's first key.
-    let watches_elsewhere = watched.iter().any(|it| Keyspace::of(it.named.key.as_bytes()) != keyspace);
-    let mut fits = true;
-    for (request, prepared) in commands {
+    let watches_only = |keyspace| watched.iter().all(|it| Keyspace::of(it.named.key.as_bytes()) == keyspace);
+    let (mut fits, mut is_observed, mut covered_keyspace) = (true, false, None);
+    for request in transaction.requests() {
+        let (prepared, keyspace) = (preview.prepare(request), preview.keyspace());
+        let (row, is_held_back) = (request.command(), preview.holds_back(request));
+        // `TIME` tells the time of the operation. A message follows the writes that it announces.
+        if is_keyless(request, &prepared) && (is_held_back || row.is_none_or(|it| it.route != Route::Keyless))
+        {
+            step.covers.push(false);
+            continue;
+        }
         let plan = if let Prepared::Plan(plan) = &prepared { Some(plan) } else { None };
         let own = plan.and_then(Plan::any_program);
         let program = own.cloned().unwrap_or_else(|| Arc::new(plain(request, plan, keyspace)));
@@ -100,11 +106,21 @@ fn bundle<'a>(
             && (own.is_some()
                 || table::find(&program.arguments).is_some_and(|it| it.runs_in_programs() && !it.has(LISTS)));
         let is_elsewhere = foreign > 0 && foreign == program.keys.len() && !watched.is_empty();
+        // A script finds its keys in the database of the operation's first key.
         let is_later = matches!(prepared, Prepared::Refused(_))
-            || request.has(AFTER_COMMIT)
-            || (watches_elsewhere && own.is_some_and(|it| it.keys.is_empty()));
+            || (own.is_some_and(|it| it.keys.is_empty()) && !watches_only(keyspace));
+        let observes =
+            foreign == 0 && !is_covered && row.is_some_and(|it| it.has(READ_ONLY) || it.head == "CLUSTER");
         match () {
+            () if is_held_back && !is_elsewhere => return None,
             () if is_later || is_elsewhere => step.covers.push(false),
+            // Such as `DBSIZE`. It runs afterwards, and must not see the writes that stand behind it.
+            () if observes => {
+                is_observed = true;
+                step.covers.push(false);
+            }
+            () if plan.is_some() && is_observed && !program::is_read_only(&program) => return None,
+            () if plan.is_some() && *covered_keyspace.get_or_insert(keyspace) != keyspace => return None,
             () if is_covered => {
                 fits = fits && bundle.push(&program).is_some();
                 step.cover(frontend, plan, &program);
