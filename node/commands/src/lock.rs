@@ -1,7 +1,7 @@
 //! Locks that expire. A held lock is the value `lock:<fencing token>`.
 //!
-//! The token comes from the round's ballot, not from the value, so it grows even after an expiry or a flush. The store
-//! knows a lock by its value, and does not evict it.
+//! The token comes from the round's ballot, not from the value, so it grows even after an expiry or a flush. These commands
+//! mark the value, and the store evicts no marked one. They also accept a lock without the mark, which a backup does not keep.
 
 use crate::{
     Item, ProgramError, Typed, Workspace, flag, limits,
@@ -93,7 +93,7 @@ fn token(text: &[u8]) -> Result<u64, ProgramError> {
 fn lease(workspace: &Workspace<'_>, token: u64, ttl_ms: &[u8]) -> Result<Item, ProgramError> {
     let ttl = Duration::from_millis(within(ttl_ms, "the TTL in milliseconds", 1..=limits::LOCK_MS)?);
     let expires_at = Some(workspace.now().saturating_add(ttl));
-    Ok(Item { value: Value::new(format!("{PREFIX}{token}"))?, expires_at })
+    Ok(Item { value: Value::new(format!("{PREFIX}{token}"))?.into_lock(), expires_at })
 }
 
 fn holder(workspace: &mut Workspace<'_>, key: &[u8]) -> Result<Option<u64>, ProgramError> {

@@ -84,6 +84,7 @@ pub(super) struct Body<'a> {
     pub(super) form: Form,
     /// What follows the ticket, if there is one.
     pub(super) bytes: Cow<'a, [u8]>,
+    pub(super) is_lock: bool,
     shelved: Option<&'a Value>,
     pages: OnceCell<Pages>,
 }
@@ -101,7 +102,14 @@ impl<'a> Body<'a> {
             }
             Some(_) => (Form::Shelved, Cow::default()),
         };
-        Self { form, bytes, shelved: value.filter(|_| form.ticket_len() > 0), pages: OnceCell::new() }
+        let is_lock = value.is_some_and(Value::is_lock);
+        Self {
+            form,
+            bytes,
+            is_lock,
+            shelved: value.filter(|_| form.ticket_len() > 0),
+            pages: OnceCell::new(),
+        }
     }
 
     /// A string whose bytes are `compressed`.

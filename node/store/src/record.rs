@@ -10,6 +10,8 @@
 //! An eviction record is a tombstone with a hash in place of its key. A flag in the byte of use marks it, since only
 //! values count uses.
 //!
+//! A held lock is marked in the highest bit of its expiry.
+//!
 //! Pieces behind the first begin with 7 bytes: [`TAIL`], where the piece before lies, where the next one.
 
 pub(super) mod short;
@@ -59,6 +61,9 @@ const COLD: usize = (1 << (u32::BITS - VALUE_BITS)) - limits::COLD_KEY_BYTES;
 const _: () = assert!(shoal_proto::types::MAX_KEY_BYTES < COLD);
 const FIXED: usize = 22;
 const MILLIS: usize = 6;
+/// In the expiry of a value: it is a held lock.
+const LOCK: u64 = 1 << (8 * MILLIS - 1);
+const _: () = assert!(UnixMillis::MAX.0 < LOCK);
 const HASH: usize = 8;
 const TOUCH_LEN: usize = 2 + 8;
 pub(super) const LINKS: usize = 2 * Loc::BYTES;
@@ -215,7 +220,7 @@ pub(super) fn rank(bytes: &[u8], basis: Basis) -> Version {
     Version {
         tag: tag(bytes, basis),
         touch,
-        expires_at: (flags & EXPIRY != 0).then(|| UnixMillis(number::<MILLIS>(bytes, expiry_at(bytes)))),
+        expires_at: (flags & EXPIRY != 0).then(|| expiry(bytes)),
         touched_at,
         dead: !is_value(bytes) && !is_eviction_record(bytes),
         value_hash: 0,
@@ -301,8 +306,24 @@ fn expiry_at(bytes: &[u8]) -> usize {
 /// When the value expires; `None` for a tombstone too.
 #[inline]
 pub(super) fn due(bytes: &[u8]) -> Option<UnixMillis> {
-    let at = expiry_at(bytes);
-    (flags(bytes) & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
+    (flags(bytes) & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| expiry(bytes))
+}
+
+#[inline]
+fn expiry(bytes: &[u8]) -> UnixMillis {
+    UnixMillis(number::<MILLIS>(bytes, expiry_at(bytes)) & !LOCK)
+}
+
+/// Whether the value is a held lock.
+#[inline]
+pub(super) fn is_lock(bytes: &[u8]) -> bool {
+    flags(bytes) & (EXPIRY | TOUCH) == EXPIRY | TOUCH && number::<MILLIS>(bytes, expiry_at(bytes)) & LOCK != 0
+}
+
+/// Marks an edit that expires as a held lock.
+pub(super) fn mark_lock(bytes: &mut [u8]) {
+    let (at, marked) = (expiry_at(bytes), expiry(bytes).0 | LOCK);
+    bytes[at..at + MILLIS].copy_from_slice(&marked.to_le_bytes()[..MILLIS]);
 }
 
 /// Where a value that expires has its links in the wheel.

@@ -2,7 +2,7 @@
 
 use super::{
     DecodeError, atomic,
-    entry::{entries, entries_to_wire, is_collection, value, value_to_wire},
+    entry::{entries, entries_to_wire, is_collection, lock_mark, value, value_to_wire},
     finite, phase,
     ring::{accepted, boxed_record, record_to_wire},
     tag_to_wire,
@@ -21,6 +21,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
                 votes: read.votes,
                 version: read.version.map(Into::into),
                 collection: is_collection(read.value.as_ref()),
+                lock: lock_mark(read.value.as_ref()),
                 value: read.value.map(value_to_wire),
                 ghost: tag_to_wire(read.ghost),
                 confirmed: tag_to_wire(read.confirmed),
@@ -92,15 +93,22 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
     fn try_from(answer: replica::reply::Answer) -> Result<Self, DecodeError> {
         use replica::reply::Answer;
         Ok(match answer {
-            Answer::Read(read) => Self::Read(ReadAnswer {
-                votes: read.votes,
-                version: read.version.map(TryInto::try_into).transpose()?,
-                value: read.value.map(|bytes| value(bytes, read.collection)).transpose()?,
-                ghost: Tag::from_bits(read.ghost),
-                confirmed: Tag::from_bits(read.confirmed),
-                settled: Tag::from_bits(read.settled),
-                accepted: read.accepted,
-            }),
+            Answer::Read(read) => {
+                let version = read.version.map(TryInto::try_into).transpose()?;
+                let value = read.value.map(|bytes| value(bytes, read.collection)).transpose()?;
+                Self::Read(ReadAnswer {
+                    votes: read.votes,
+                    version,
+                    value: match &version {
+                        Some(version) => value.map(|it| it.with_lock_mark(read.lock, version)),
+                        None => value,
+                    },
+                    ghost: Tag::from_bits(read.ghost),
+                    confirmed: Tag::from_bits(read.confirmed),
+                    settled: Tag::from_bits(read.settled),
+                    accepted: read.accepted,
+                })
+            }
             Answer::Write(write) => Self::Write(WriteAnswer {
                 superseded_by: write.superseded_by.map(TryInto::try_into).transpose()?,
                 was_live: write.was_live,

@@ -2,7 +2,10 @@
 
 use super::{
     DecodeError,
-    entry::{entries, entries_to_wire, is_collection, required_tag, required_version, value, value_to_wire},
+    entry::{
+        entries, entries_to_wire, is_collection, lock_mark, required_tag, required_version, value,
+        value_to_wire,
+    },
     expiry, expiry_to_wire, narrow, tag_to_wire,
 };
 use crate::types::{
@@ -214,6 +217,7 @@ impl From<Promise> for replica::Promise {
         let copy = |copy: KeyCopy| replica::KeyCopy {
             version: Some(copy.version.into()),
             collection: is_collection(copy.value.as_ref()),
+            lock: lock_mark(copy.value.as_ref()),
             value: copy.value.map(value_to_wire),
             evicted: copy.is_evicted,
             accepted: copy.is_accepted,
@@ -236,6 +240,7 @@ impl TryFrom<replica::Promise> for Promise {
             let Some(version) = copy.version else { return Ok(None) };
             let (version, value) =
                 (version.try_into()?, copy.value.map(|bytes| value(bytes, copy.collection)).transpose()?);
+            let value = value.map(|it| it.with_lock_mark(copy.lock, &version));
             Ok(Some(KeyCopy { version, value, is_evicted: copy.evicted, is_accepted: copy.accepted }))
         };
         let accepted = |sent: replica::Receipt| Ok((required_tag(sent.ballot)?, receipt(sent)?));

@@ -9,6 +9,10 @@ pub(super) fn is_collection(value: Option<&Value>) -> bool {
     value.and_then(Value::collection).is_some()
 }
 
+pub(super) fn lock_mark(value: Option<&Value>) -> Option<bool> {
+    value?.lock_mark()
+}
+
 pub(super) fn value_to_wire(value: Value) -> Bytes {
     match value.collection() {
         Some(collection) => collection.encode().into(),
@@ -63,6 +67,7 @@ impl From<Entry> for replica::Entry {
             expires_at: expiry_to_wire(version.expires_at),
             touched_at: tag_to_wire(version.touched_at),
             collection: is_collection(entry.value()),
+            lock: lock_mark(entry.value()),
             value: entry.into_value().map(value_to_wire).unwrap_or_default(),
         }
     }
@@ -80,7 +85,7 @@ impl TryFrom<replica::Entry> for Entry {
             (true, false) => return Err(InvalidEntry::DeadWithValue.into()),
             (false, _) => Self::live(tag, touch, expires_at, value(e.value, e.collection)?),
         };
-        Ok(entry.touched_at(Tag::from_bits(e.touched_at)))
+        Ok(entry.touched_at(Tag::from_bits(e.touched_at)).with_lock_mark(e.lock))
     }
 }
 

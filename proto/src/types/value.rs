@@ -1,3 +1,4 @@
+mod lock;
 mod pages;
 
 use super::{Collection, MAX_ELEMENTS, PAGE_BYTES, collection::HEADER_BYTES, paged::PagedString};
@@ -23,11 +24,12 @@ enum Content {
     Shared(Shared),
 }
 
-/// As two variants of [`Content`], they would make every value a word longer.
+/// As variants of [`Content`], they would make every value a word longer.
 #[derive(Clone)]
 enum Shared {
     Collection(Arc<Collection>),
     Paged(Arc<PagedString>),
+    Lock(Arc<Bytes>),
 }
 
 /// The type of a value. Nodes exchange and store these numbers.
@@ -88,20 +90,6 @@ pub struct ValueTooLong {
 }
 
 impl Value {
-    /// The value of a held lock is this, followed by its fencing token.
-    #[doc(hidden)]
-    pub const LOCK_PREFIX: &str = "lock:";
-
-    /// Whether it has the form of a held lock. Tokens are ticks of the clock, which have 16 digits from 2001 on.
-    #[doc(hidden)]
-    #[must_use]
-    #[inline]
-    pub fn is_lock(&self) -> bool {
-        let token = || self.as_bytes().strip_prefix(Self::LOCK_PREFIX.as_bytes());
-        self.string_len() == Self::LOCK_PREFIX.len() + 16
-            && token().is_some_and(|it| it.iter().all(u8::is_ascii_digit))
-    }
-
     /// Takes the bytes as a value.
     ///
     /// # Errors
@@ -140,6 +128,7 @@ impl Value {
         match &self.0 {
             Content::String(bytes) => bytes.len(),
             Content::Shared(Shared::Paged(string)) => string.len(),
+            Content::Shared(Shared::Lock(bytes)) => bytes.len(),
             Content::Shared(Shared::Collection(reference)) if reference.is_reference() => HEADER_BYTES,
             Content::Shared(Shared::Collection(collection)) => collection.size(),
         }
@@ -192,6 +181,7 @@ impl Value {
         match &self.0 {
             Content::String(bytes) => bytes,
             Content::Shared(Shared::Paged(string)) => string.joined(),
+            Content::Shared(Shared::Lock(bytes)) => bytes,
             Content::Shared(Shared::Collection(_)) => &[],
         }
     }
@@ -202,6 +192,7 @@ impl Value {
         match self.0 {
             Content::String(bytes) => bytes,
             Content::Shared(Shared::Paged(string)) => string.joined().clone(),
+            Content::Shared(Shared::Lock(bytes)) => Arc::unwrap_or_clone(bytes),
             Content::Shared(Shared::Collection(_)) => Bytes::new(),
         }
     }
@@ -224,6 +215,9 @@ impl Value {
         match &self.0 {
             Content::String(bytes) => Self(Content::String(Bytes::copy_from_slice(bytes))),
             Content::Shared(Shared::Paged(string)) => Self(Content::String(string.join())),
+            Content::Shared(Shared::Lock(bytes)) => {
+                Self(Content::String(Bytes::copy_from_slice(bytes))).into_lock()
+            }
             Content::Shared(Shared::Collection(_)) => self.clone(),
         }
     }
@@ -235,6 +229,7 @@ impl Value {
         match &self.0 {
             Content::String(bytes) => Self::hash_of(bytes),
             Content::Shared(Shared::Paged(string)) => string.hash(),
+            Content::Shared(Shared::Lock(bytes)) => Self::hash_of(bytes),
             Content::Shared(Shared::Collection(it)) => Self::hash_of(&(it.size() as u64).to_le_bytes()),
         }
     }

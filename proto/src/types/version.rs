@@ -334,6 +334,14 @@ impl Entry {
         self
     }
 
+    /// The entry that has arrived with this [mark](Value::lock_mark).
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn with_lock_mark(self, mark: Option<bool>) -> Self {
+        Self { value: self.value.map(|value| value.with_lock_mark(mark, &self.rank)), ..self }
+    }
+
     /// Puts together what was stored or sent apart; the hash in `version` is trusted.
     #[must_use]
     pub fn from_parts(version: Version, value: Option<Value>) -> Option<Self> {

@@ -13,6 +13,7 @@ use shoal_proto::wire::ring::v1 as ring;
 fn entry() -> replica::Entry {
     replica::Entry {
         collection: false,
+        lock: None,
         tag: 1,
         dead: false,
         touch: 0,

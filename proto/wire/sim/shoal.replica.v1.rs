@@ -225,6 +225,9 @@ pub struct Entry {
     /// `value` is an encoded collection.
     #[prost(bool, tag = "7")]
     pub collection: bool,
+    /// Whether `value` is a held lock. If absent, as from 0.1.4, it is one if it is an edit that expires, and is `lock:` and 16 digits.
+    #[prost(bool, optional, tag = "8")]
+    pub lock: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Read {
@@ -564,6 +567,9 @@ pub struct ReadAnswer {
     /// `value` is an encoded collection.
     #[prost(bool, tag = "8")]
     pub collection: bool,
+    /// As in Entry.
+    #[prost(bool, optional, tag = "9")]
+    pub lock: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteAnswer {
@@ -1188,6 +1194,9 @@ pub struct KeyCopy {
     /// `value` is an encoded collection.
     #[prost(bool, tag = "5")]
     pub collection: bool,
+    /// As in Entry.
+    #[prost(bool, optional, tag = "6")]
+    pub lock: ::core::option::Option<bool>,
 }
 /// "Store these, unless you have promised a larger ballot."
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -2,7 +2,10 @@
 //!
 //! A number takes one byte if it is small, or is still in a table that both sides fill alike. Any other takes nine.
 
-use super::{Guess, Packed, Source, expiry_bytes};
+use super::{
+    Guess, Packed, Source, expiry_bytes,
+    packed::{mark_number, numbered_mark},
+};
 use shoal_proto::types::{
     Accept, EditBallot, Entry, Key, Patch, Prepare, Receipt, Tag, UnixMillis, Version, Vnode,
 };
@@ -61,7 +64,11 @@ impl<'a> Writer<'a> {
         self.ballot(*ballot);
         self.list(entries, |writer, (key, entry)| {
             writer.key(key);
-            writer.version(&entry.rank());
+            // The mark of a lock takes the place of the hash, which 0.1.4 does not read.
+            writer.version(&Version {
+                value_hash: entry.value().map_or(0, mark_number).into(),
+                ..entry.rank()
+            });
             entry.value().into_iter().for_each(|value| value.pack(writer.bytes));
         });
         self.list(patches, Self::patch);
@@ -198,12 +205,12 @@ impl<'a> Reader<'a> {
     }
 
     fn entry(&mut self) -> Option<Entry> {
-        let Version { tag, touch, expires_at, touched_at, dead, .. } = self.version()?;
+        let Version { tag, touch, expires_at, touched_at, dead, value_hash: mark } = self.version()?;
         let entry = match dead {
             true => Entry::marker(tag, touch, expires_at),
             false => Entry::live(tag, touch, expires_at, self.source.next()?),
         };
-        Some(entry.touched_at(touched_at))
+        Some(entry.touched_at(touched_at).with_lock_mark(numbered_mark(mark)))
     }
 
     fn receipt(&mut self) -> Option<Receipt> {

@@ -176,7 +176,6 @@ structs! {
     Prepare { vnode, ballot, keys, operations, issued }
     Promise { votes, copies, receipts, horizon, guessed, rival, transaction, unfinished }
     Intent { kind, is_finishing }
-    KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }
@@ -279,6 +278,46 @@ impl Packed for Value {
     }
 }
 
+/// The [mark of a lock](Value::lock_mark) as a number. Release 0.1.4 sends 0.
+#[inline]
+pub(super) fn mark_number(value: &Value) -> u8 {
+    value.lock_mark().map_or(0, |is_lock| 1 + u8::from(is_lock))
+}
+
+#[inline]
+pub(super) fn numbered_mark(number: u64) -> Option<bool> {
+    (number > 0).then_some(number == 2)
+}
+
+/// An optional value. Its mark is added to the option's flag, which 0.1.4 only compares with 0.
+#[inline]
+fn pack_marked(value: Option<&Value>, bytes: &mut Vec<u8>) {
+    bytes.push(value.map_or(0, |value| 1 + mark_number(value)));
+    value.into_iter().for_each(|value| value.pack(bytes));
+}
+
+#[inline]
+fn unpack_marked(source: &mut Source<'_>) -> Option<(Option<Value>, Option<bool>)> {
+    Some(match source.next::<u8>()?.checked_sub(1) {
+        Some(number) => (Some(source.next()?), numbered_mark(number.into())),
+        None => (None, None),
+    })
+}
+
+impl Packed for KeyCopy {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        self.version.pack(bytes);
+        pack_marked(self.value.as_ref(), bytes);
+        (self.is_evicted, self.is_accepted).pack(bytes);
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        let (version, (value, mark)) = (source.next()?, unpack_marked(source)?);
+        let value = value.map(|value| value.with_lock_mark(mark, &version));
+        Some(Self { version, value, is_evicted: source.next()?, is_accepted: source.next()? })
+    }
+}
+
 /// The hash of the value does not travel.
 impl Packed for Entry {
     fn pack(&self, bytes: &mut Vec<u8>) {
@@ -287,17 +326,17 @@ impl Packed for Entry {
             [tag_bytes(Some(tag)), tag_bytes(touched_at), expiry_bytes(expires_at)].as_flattened(),
         );
         touch.pack(bytes);
-        self.value().is_some().pack(bytes);
-        self.value().into_iter().for_each(|value| value.pack(bytes));
+        pack_marked(self.value(), bytes);
     }
 
     fn unpack(source: &mut Source<'_>) -> Option<Self> {
         let (tag, touched_at, expires_at) = (source.next()?, source.unread.tag()?, source.unread.expiry()?);
-        let entry = match source.next()? {
-            (touch, Some(value)) => Self::live(tag, touch, expires_at, value),
-            (touch, None) => Self::marker(tag, touch, expires_at),
+        let (touch, (value, mark)) = (source.next()?, unpack_marked(source)?);
+        let entry = match value {
+            Some(value) => Self::live(tag, touch, expires_at, value),
+            None => Self::marker(tag, touch, expires_at),
         };
-        Some(entry.touched_at(touched_at))
+        Some(entry.touched_at(touched_at).with_lock_mark(mark))
     }
 }
 

@@ -92,7 +92,11 @@ impl Entries {
         let header_len = if shape.is_short {
             short::write(slot, &new.fields, self.basis)
         } else {
-            new.fields.write(slot, shape.is_cut, new.form())
+            let len = new.fields.write(slot, shape.is_cut, new.form());
+            if new.body.is_some_and(|body| body.is_lock) && new.fields.rank().may_be_lock() {
+                record::mark_lock(slot);
+            }
+            len
         };
         source.fill(&mut slot[header_len..]);
     }

@@ -12,9 +12,10 @@ use shoal_proto::types::{Collection, UnixMillis, Value};
 use std::{borrow::Cow, ops::Range};
 
 impl Entries {
-    /// Key and value where they lie, if that is in one piece and the value is no collection.
+    /// Key and value where they lie, if that is in one piece and the value is neither a collection nor a lock.
     pub(crate) fn small_string(&self, at: Loc) -> Option<(&[u8], &[u8])> {
-        pieces::whole(self.head(at)).filter(|_| self.form(at) == Form::String)
+        pieces::whole(self.head(at))
+            .filter(|_| self.form(at) == Form::String && !record::is_lock(self.head(at)))
     }
 
     /// The value: a copy, or a handle on a large one. The entry is no stub.
@@ -23,6 +24,9 @@ impl Entries {
             Form::Paged if self.pages(at).len() >= limits::SHARED_PAGES => {
                 let rest = self.value_rest(at).collect::<Vec<_>>().concat();
                 self.shelved_pages(at).map(|pages| Value::from_pages(pages.clone(), rest.into()))
+            }
+            Form::String if record::is_lock(self.head(at)) => {
+                Value::new(self.stored(at, 0)).ok().map(Value::into_lock)
             }
             Form::String | Form::Paged => Value::new(self.stored(at, 0)).ok(),
             Form::Compressed | Form::CompressedPaged => {

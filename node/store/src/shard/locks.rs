@@ -10,9 +10,7 @@ impl Shard {
     /// Whether `entry` is a lock that it spares in the place of what it has `found`.
     #[inline]
     pub(super) fn spares_lock(&self, entry: &Entry, found: Option<Loc>) -> bool {
-        let rank = entry.rank();
-        rank.ballot().is_some()
-            && rank.expires_at.is_some()
+        entry.rank().may_be_lock()
             && entry.value().is_some_and(Value::is_lock)
             && (self.locks_fit(KEPT_LOCKS_PERCENT) || found.is_some_and(|at| self.entries.list(at) == SPARED))
     }

@@ -221,7 +221,11 @@ fn a_source_guards_the_writes_and_refuses_the_rounds_that_its_target_had_seen() 
 #[test]
 fn held_locks_outlast_a_flood_within_their_share() {
     let lock = |ballot, expiry| {
-        Entry::edit(tag(1), tag(ballot), Some((Value::new("lock:1234567890123456").unwrap(), expiry)))
+        Entry::edit(
+            tag(1),
+            tag(ballot),
+            Some((Value::new("lock:1234567890123456").unwrap().into_lock(), expiry)),
+        )
     };
     for policy in MemoryPolicy::all().filter(|it| EvictionPolicy::from(*it) != EvictionPolicy::NoEviction) {
         let store = store_with(policy, BYTES, 0.05);

@@ -8,6 +8,7 @@ mod edits_at_one;
 mod faults;
 mod grpc;
 mod interrupted_pops;
+mod lock_marks;
 mod locks;
 mod pipelined_edits;
 mod redelivery;

@@ -135,3 +135,10 @@ async fn held_locks_are_not_evicted_and_one_beyond_their_share_is_refused() {
     }
     assert!(ask::<u64>(&client, &lock(0)).await.unwrap() > tokens[0]);
 }
+
+#[tokio::test]
+async fn strings_with_the_text_of_a_lock_take_no_room_from_locks() {
+    let (cluster, padding) = (start(EvictionPolicy::Lru).await, "x".repeat(8_000));
+    assert_eq!(each(&cluster, 0, 60, &format!("SET #{padding} lock:1798800000000001 NX EX 900")).await, 60);
+    assert_eq!(each(&cluster, 0, 20, "SHOAL.LOCK job:# 900000").await, 20);
+}

@@ -91,6 +91,9 @@ impl Value {
             (Content::Shared(Shared::Paged(one)), Content::Shared(Shared::Paged(other))) => {
                 Arc::ptr_eq(one, other)
             }
+            (Content::Shared(Shared::Lock(one)), Content::Shared(Shared::Lock(other))) => {
+                Arc::ptr_eq(one, other)
+            }
             _ => self.collection().zip(other.collection()).is_some_and(|(one, other)| one.is_clone_of(other)),
         }
     }

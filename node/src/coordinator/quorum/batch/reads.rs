@@ -452,7 +452,9 @@ impl Driver<'_, '_> {
             return self.conclude_read();
         };
         let (read, found) = (read.clone(), self.found());
-        let found = self.with_value(found);
+        // A brief answer has the bytes of a string, but not the mark of a lock.
+        let found =
+            if found.version.is_some_and(|it| it.may_be_lock()) { found } else { self.with_value(found) };
         let Some(winner) = found.entry() else { return self.read(Mode::Detailed) };
         // Made in any case, since the answer depends on it; less is left for what does not.
         let _ = self.batch.coordinator.may_add();
