@@ -67,6 +67,7 @@ pub mod coordinator;
 mod cores;
 #[doc(hidden)]
 pub mod diagnosis;
+mod doubts;
 mod failover;
 pub mod frontend;
 #[cfg(any(test, fuzzing))]

@@ -501,6 +501,11 @@ pub const FLUSHES: usize = 16;
 
 /// Values on a node up to which `DBSIZE` of a cluster client counts; beyond them it estimates.
 pub const DBSIZE_COUNTED: u64 = 100_000;
+/// The patterns of listings that a node keeps for one absent owner. A further one puts all keys of its vnodes in doubt.
+pub(crate) const DOUBT_PATTERNS: usize = 16;
+/// The bytes of all doubts, beyond which no further pattern is kept.
+pub(crate) const DOUBT_BYTES: usize = 2 * 1024 * 1024;
+
 /// Keys in one page of a scan, whatever was asked for.
 pub const SCAN_KEYS: u32 = 1_000;
 /// Bytes of keys after which a page of a scan ends.

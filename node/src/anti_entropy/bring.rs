@@ -80,7 +80,7 @@ impl Bringing<'_> {
         for (place, owner) in self.group.owners.iter().enumerate() {
             let lacked =
                 Vec::from_iter(missing.iter_mut().filter(|it| it.from.is_some() && it.to.contains(&place)));
-            if lacked.is_empty() || !replicas.local.vnodes.popularity.cluster_evicts() {
+            if lacked.is_empty() || !replicas.local.cluster_evicts() {
                 continue;
             }
             let call = FindExtraCopies {

@@ -11,6 +11,7 @@ use crate::{
     config::{NodeConfig, OnLoss},
     coordinator::{Coordinator, CoordinatorConfig, Hints},
     cores::Cores,
+    doubts,
     failover::Failover,
     leadership::Leadership,
     limits,
@@ -212,6 +213,7 @@ impl Core {
                 "second-copies",
                 second_copies::run(replicas.clone(), metrics.clone(), shutdown.clone()),
             ),
+            Worker::new("doubts", doubts::run(replicas.clone(), shutdown.clone())),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
             Worker::new("pauses", coordinator.clone().watch_pauses(shutdown.clone())),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
@@ -287,7 +289,10 @@ fn local_replica(
         reporter: OnceLock::new(),
         hints,
     });
-    resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
+    if let Some(resumed) = resumed {
+        resumed.restore_promises(&local);
+        resumed.doubts.into_iter().for_each(|doubt| local.keep_doubt(doubt));
+    }
     Ok((local, unspent))
 }
 

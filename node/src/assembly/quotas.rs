@@ -4,9 +4,10 @@ use crate::{
     limits,
     pubsub::{Audience, Bus},
     quota::Quotas,
-    replica::LocalReplica,
+    replica::{LocalReplica, home},
 };
 use bytes::Bytes;
+use shoal_membership::ClusterView;
 use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -33,9 +34,20 @@ pub(super) async fn exchange(quotas: Arc<Quotas>, local: Arc<LocalReplica>, bus:
         let (view, elapsed) =
             (local.cluster.view(), std::mem::replace(&mut reported, Instant::now()).elapsed());
         let copies = view.record().map_or(1, |record| record.table().replicas() as u64);
-        let report = meters.report(local.store.prefix_bytes(), copies, elapsed);
+        let report = meters.report(usage(&local, &view, copies), copies, elapsed);
         bus.tell_peers(&Message::new(MessageKind::QuotaUsage, view.me().as_str().as_bytes(), &report));
     }
+}
+
+/// This node's part of the bytes of all `copies` under each prefix. Where owners evict, keys have fewer copies than that, so the copy on
+/// the home stands for all.
+fn usage(local: &LocalReplica, view: &ClusterView, copies: u64) -> Vec<u64> {
+    let mut vnodes = view.held_vnodes();
+    if !local.cluster_evicts() {
+        return local.store.prefix_bytes(&vnodes);
+    }
+    vnodes.retain(|vnode| home(view, *vnode) == view.my_index());
+    local.store.prefix_bytes(&vnodes).into_iter().map(|bytes| bytes * copies).collect()
 }
 
 impl Audience for Quotas {

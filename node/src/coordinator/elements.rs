@@ -11,6 +11,7 @@ use shoal_proto::types::{Entry, Key, Output, Program, Value};
 use tokio::time::{Instant, timeout};
 
 const NOT_FETCHED: &str = "the elements of a long collection have not reached this node in time; try again";
+const OWNER_SILENT: &str = "an owner that may hold the only copy has not answered in time; try again";
 
 /// Which collections a read returns with their elements. Of the others it may return a reference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,8 +66,34 @@ impl Coordinator {
                 Nearby::new(&self.replicas, None).ask(&wanted).await.and_then(|mut it| it.splices.pop());
             return Ok(splice.map_or(Output::Nil, |splice| Output::Bulk(splice.inserted)).into());
         }
-        let read = self.run(key.clone(), Job::Get(Elements::UnlessOversized), options).await.got(0)?;
+        let read = self.search(key, Elements::UnlessOversized, options).await?;
+        if self.has_passed_over_owner(key, &read) {
+            return Err(CoordinatorError::Overloaded(OWNER_SILENT));
+        }
         Ok(self.dump_reply(key, program, read))
+    }
+
+    /// Reads a value that must not be missed if a `GET` through any node would find it.
+    pub(super) async fn search(
+        &self,
+        key: &Key,
+        elements: Elements,
+        options: &RequestOptions,
+    ) -> Result<GetReply, CoordinatorError> {
+        let job = if self.cluster_evicts() { Job::Search } else { Job::Get };
+        self.run(key.clone(), job(elements), options).await.got(0)
+    }
+
+    /// Whether a search has found no version without hearing an owner that serves listings. A backup would silently lack the key.
+    fn has_passed_over_owner(&self, key: &Key, read: &GetReply) -> bool {
+        let view = self.cluster.view();
+        let owners = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owners(vnode));
+        let serves =
+            |it: &&u16| view.member(**it).live && view.is_ready(**it) && self.replicas.can_ask(&view, **it);
+        read.value.is_none()
+            && read.outcome.tag.is_none()
+            && self.cluster_evicts()
+            && (read.outcome.answered as usize) < owners.filter(serves).count()
     }
 
     /// The answer to `SHOAL.DUMP key`.

@@ -8,7 +8,8 @@
 //! The change has a stamp of its own beside the tag: owners that have agreed on everything up to some time take nothing
 //! older any more, and a value may be as old as it likes when its expiry is changed.
 //!
-//! The change is an atomic operation instead if it has a condition, if the value is the result of one, or if a quorum finds nothing.
+//! The change is an atomic operation instead if it has a condition, if the value is the result of one, or if an owner that was
+//! not heard may hold the only copy.
 
 use super::{
     Coordinator, CoordinatorError, Expiry, ExpiryCondition, Outcome, RequestOptions,
@@ -55,7 +56,7 @@ impl Expire {
         ))
     }
 
-    /// Decides on what a read has `found`. `has_unasked` says that it needs a quorum, and that further owners may hold a value.
+    /// Decides on what a read has `found`. `has_unasked` says that further owners may hold a value.
     #[inline]
     pub(super) fn decide(
         &self,

@@ -244,6 +244,11 @@ impl Coordinator {
         view.owners(vnode).contains(&me).then(|| self.replicas.local.hash(&view, key))
     }
 
+    /// Whether an owner may have evicted a value that another one holds.
+    pub(crate) fn cluster_evicts(&self) -> bool {
+        self.replicas.local.cluster_evicts()
+    }
+
     /// The cluster's time if the node knows it by now.
     #[must_use]
     pub fn known_time(&self) -> Option<UnixMillis> {

@@ -79,7 +79,9 @@ impl Coordinator {
         let [named] = &program.keys[..] else { return self.query_own_copies(program, options, now).map(Ok) };
         if is_dump(program) {
             let read = (program.arguments.len() == 2).then(|| self.try_get(&named.key, options, now))??;
-            return Some(read.map(|read| self.dump_reply(&named.key, program, read)));
+            // Another owner may hold what this one misses.
+            let read = read.ok().filter(|read| read.value.is_some())?;
+            return Some(Ok(self.dump_reply(&named.key, program, read)));
         }
         let (found, level) = self.read_here(&named.key, options, now)?;
         let output = self.inspect(program, found.entry(), now)?;

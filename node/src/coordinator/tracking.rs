@@ -9,12 +9,9 @@ impl Coordinator {
         self.replicas.local.hash(&self.cluster.view(), key)
     }
 
-    /// As [`Self::hears_of`], but `None` also if this owner may have evicted its copy. Its store reports no deletion and no expiry then.
+    /// As [`Self::hears_of`], but `None` also if this owner lacks a value that another one may hold. Its store reports no deletion and no expiry then.
     pub(crate) fn hears_every_change(&self, key: &Key) -> Option<u64> {
         let (hash, store) = (self.hears_of(key)?, &self.replicas.local.store);
-        if store.is_whole() {
-            return Some(hash);
-        }
         let view = self.cluster.glance();
         let vnode = view.vnode_of(key.as_bytes())?;
         (view.owners(vnode).len() == 1 || store.holds(vnode, hash)).then_some(hash)

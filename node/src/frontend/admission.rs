@@ -162,7 +162,7 @@ impl Reply {
     /// Removes from a listing the keys that the user may not read.
     pub(super) fn visible_to(mut self, identity: &Identity) -> Self {
         let keys = match &mut self {
-            Self::Scanned(page) => &mut page.keys,
+            Self::Scanned(page) | Self::Surveyed(page, _) => &mut page.keys,
             Self::Slot(slot) => &mut slot.keys,
             _ => return self,
         };

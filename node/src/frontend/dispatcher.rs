@@ -408,6 +408,7 @@ impl Dispatcher {
             }
             Command::Scan(_)
             | Command::ScanSlots(..)
+            | Command::Survey(_)
             | Command::CountSlots(_)
             | Command::Keys(_)
             | Command::RandomKey
@@ -430,6 +431,10 @@ impl Dispatcher {
             Command::Scan(request) => scanner.scan_in(keyspace, &request, options).await.map(Reply::Scanned),
             Command::ScanSlots(request, slots) => {
                 scanner.scan_slots(keyspace, &request, &slots, options).await.map(Reply::Scanned)
+            }
+            Command::Survey(request) => {
+                let (page, may_lack_keys) = scanner.survey(keyspace, &request, options).await?;
+                Ok(Reply::Surveyed(page, may_lack_keys))
             }
             Command::CountSlots(slots) => {
                 scanner.count_slots(keyspace, &slots, options).await.map(Reply::SlotCounts)

@@ -132,6 +132,8 @@ pub enum Command {
     },
     /// Run one of the listings above, or a program without keys, in this keyspace instead of the first.
     ListIn(Keyspace, Box<Command>),
+    /// Take a step of a walk over all keys at the level of the request, and tell whether it may lack some.
+    Survey(ScanRequest),
 }
 
 /// A request that a frontend has translated, or why it could not be.
@@ -172,6 +174,8 @@ pub enum Reply {
     Slot(SlotReply),
     /// To [`Command::CountSlots`]: each slot with its count.
     SlotCounts(Vec<(u16, u64)>),
+    /// To [`Command::Survey`]: the step, and whether an owner that was not heard may hold further keys.
+    Surveyed(ScanReply, bool),
 }
 
 impl Reply {
@@ -192,6 +196,7 @@ impl Reply {
             | Self::Namespace(_)
             | Self::Members(_)
             | Self::Scanned(_)
+            | Self::Surveyed(..)
             | Self::SlotCounts(_)
             | Self::Slot(_) => None,
         }
@@ -237,6 +242,7 @@ impl Command {
             | Self::SetReplicas(_)
             | Self::Scan(_)
             | Self::ScanSlots(..)
+            | Self::Survey(_)
             | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
@@ -291,6 +297,7 @@ impl Command {
             | Self::SetReplicas(_)
             | Self::Scan(_)
             | Self::ScanSlots(..)
+            | Self::Survey(_)
             | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
@@ -315,6 +322,7 @@ impl Command {
             | Self::Usage(_)
             | Self::Scan(_)
             | Self::ScanSlots(..)
+            | Self::Survey(_)
             | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey

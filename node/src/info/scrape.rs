@@ -181,6 +181,11 @@ fn refetches(parts: &Parts) -> Vec<Family> {
         )
         .value(values),
         Family::counter("refetched_bytes", "Bytes that it has received for that").value(bytes),
+        Family::counter(
+            "evicted_in_doubt",
+            "Values that it has evicted because a client may have removed them in its absence",
+        )
+        .value(parts.local.store.evicted_in_doubt()),
     ]
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Within {
 const POSITION_BITS: u32 = 32;
 const STARTS_BITS: u32 = 3;
 const PLACE_BITS: u32 = 4;
+/// The cursor of a single-slot database is the next hash without so many bits, because Lua's numbers have only 53.
+pub(crate) const CURSOR_SHIFT: u32 = 12;
 
 impl Cursor {
     /// The beginning of a vnode.
@@ -59,6 +61,17 @@ impl Cursor {
             | u64::from(starts) << POSITION_BITS
             | u64::from(position)
     }
+
+    /// The cursor of a single-slot database for the same place. The next vnode is its end.
+    pub(super) fn to_single_slot(self) -> u64 {
+        let next = self.within.and_then(|it| it.position.checked_add(1)).unwrap_or(0);
+        u64::from(next) << (u64::BITS - POSITION_BITS) >> CURSOR_SHIFT
+    }
+}
+
+/// The last hash of the last whole position before this cursor of a single-slot database.
+pub(super) fn hash_before(cursor: u64) -> Option<u64> {
+    (cursor << CURSOR_SHIFT & !(u64::MAX >> POSITION_BITS)).checked_sub(1)
 }
 
 /// What a cursor keeps of an owner's generation.

@@ -20,6 +20,7 @@ mod slots;
 mod waiting;
 
 pub(crate) use config::{ConfigChange, ConfigEditor, LIBRARY};
+pub(crate) use cursor::CURSOR_SHIFT;
 pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};

@@ -17,6 +17,11 @@ impl Slots {
         self.0.iter().cloned().flatten()
     }
 
+    /// The slot, if there is exactly one.
+    pub(super) fn single(&self) -> Option<u16> {
+        self.iter().next().filter(|_| self.iter().nth(1).is_none())
+    }
+
     pub(super) fn contains(&self, slot: u16) -> bool {
         self.overlaps(slot, slot)
     }

@@ -17,9 +17,9 @@ use crate::{
     limits, mutant,
     replica::{LocalReplica, Trust},
 };
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use shoal_membership::ClusterView;
-use shoal_peer::message::{NoteResume, PeerError};
+use shoal_peer::message::{GetDoubts, NoteResume, PeerError};
 use shoal_proto::types::{NodeId, RebuildStates, Tag, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -152,7 +152,7 @@ impl Rebuild {
         true
     }
 
-    /// Tells each co-owner of this start, and asks for its watermarks.
+    /// Tells each co-owner of this start, and asks for its watermarks and its doubts.
     async fn ask_unheard(&mut self, view: &ClusterView) -> BTreeMap<NodeId, (Vec<Vnode>, RebuildStates)> {
         let (peers, (previous, start)) = (&self.replicas.peers, self.resumed.starts);
         let (mut vnodes, mut nodes) = (Vec::new(), BTreeSet::new());
@@ -163,7 +163,10 @@ impl Rebuild {
         }
         let call = NoteResume { node: view.me().clone(), previous, start };
         let told = join_all(Vec::from_iter(nodes.iter().map(|node| peers.ask(node, call.clone(), ANSWER))));
-        let (replies, mut answers) = join(told, self.ask_about(view, &vnodes)).await;
+        let call = GetDoubts { owner: view.me().clone() };
+        let asked = join_all(Vec::from_iter(nodes.iter().map(|node| peers.ask(node, call.clone(), ANSWER))));
+        let (replies, doubts, mut answers) = join3(told, asked, self.ask_about(view, &vnodes)).await;
+        doubts.into_iter().flatten().flatten().for_each(|doubt| self.replicas.local.keep_doubt(doubt));
         self.resumed.is_spent |= replies.contains(&Ok(true));
         let replies = BTreeMap::from_iter(nodes.into_iter().zip(replies));
         answers.retain(|node, _| replies.get(node).is_some_and(|reply| *reply != Err(PeerError::NoReply)));

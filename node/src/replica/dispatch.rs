@@ -161,6 +161,15 @@ impl LocalReplica {
                     .map(|(hash, version)| self.store.would_have_evicted(call.vnode, *hash, version))
                     .collect(),
             ),
+            Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),
+            Request::KeepDoubt(call) => {
+                self.keep_doubt(call.doubt.clone());
+                Reply::KeepDoubt(())
+            }
+            Request::GetDoubts(call) => Reply::GetDoubts(self.vnodes.doubts.of(&call.owner)),
+            Request::Vouch(call) => Reply::Vouch(
+                call.values.iter().map(|(key, revision)| self.vouches_for(*key, *revision)).collect(),
+            ),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
             Request::GetAbsent(_) => {

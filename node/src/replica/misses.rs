@@ -31,7 +31,7 @@ impl LocalReplica {
     pub(crate) fn is_sure_of_misses(&self, vnode: Vnode, now: UnixMillis) -> bool {
         self.vnodes.misses.has_no_other_writer(vnode, now)
             && self.store.is_whole()
-            && !self.vnodes.popularity.cluster_evicts()
+            && !self.cluster_evicts()
             && self.is_current(vnode, now)
     }
 }

@@ -16,11 +16,13 @@
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
 //! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
 //! `lag` knows where this node's copy may lack an edit that it has coordinated, and `misses` where a second owner could have what it lacks.
+//! `doubts` keeps what owners have to learn of the requests that went on without them.
 
 mod absentees;
 mod activity;
 mod batch;
 mod dispatch;
+mod doubts;
 mod flush;
 mod lag;
 mod leases;
@@ -60,6 +62,7 @@ pub(crate) use paxos::{
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
+pub(crate) use popular::home;
 pub(crate) use query::{inspect_one, item};
 pub(crate) use regions::vnode_of_change;
 pub(crate) use repair::{PageWindow, digest_seed, walks};

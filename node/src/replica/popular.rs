@@ -4,8 +4,9 @@
 use super::{LocalReplica, Replicas, local::owns, sole_hits::SoleHits};
 use crate::limits;
 use parking_lot::Mutex;
+use shoal_membership::ClusterView;
 use shoal_peer::message::{HashedKey, PopularKey, ReportHits};
-use shoal_proto::types::{NodeId, TierStats};
+use shoal_proto::types::{NodeId, TierStats, Vnode};
 use std::{
     cmp::Reverse,
     sync::{
@@ -37,12 +38,6 @@ impl Popularity {
         let (cluster_evicts, spent_until, refetched, refetched_bytes, sole_hits) = Default::default();
         let refetching = Arc::new(Semaphore::new(limits::REFETCHES));
         Self { cluster_evicts, refetching, spent_until, refetched, refetched_bytes, sole_hits }
-    }
-
-    /// Whether some member has evicted a value since this node started. Until then all owners hold all keys.
-    #[inline]
-    pub(crate) fn cluster_evicts(&self) -> bool {
-        self.cluster_evicts.load(Relaxed)
     }
 
     pub(crate) fn note_eviction(&self) {
@@ -110,7 +105,19 @@ impl Replicas {
     }
 }
 
+/// The owner of `vnode` that keeps its cold keys: the first that is alive and ready.
+#[inline]
+pub(crate) fn home(view: &ClusterView, vnode: Vnode) -> Option<u16> {
+    view.owners(vnode).iter().copied().find(|owner| view.member(*owner).live && view.is_ready(*owner))
+}
+
 impl LocalReplica {
+    /// Whether the store of some member lacks evicted values. Each such member tells every node that starts, also after its own restart.
+    #[inline]
+    pub(crate) fn cluster_evicts(&self) -> bool {
+        self.vnodes.popularity.cluster_evicts.load(Relaxed) || self.store.lacks_evicted_values()
+    }
+
     /// Returns the keys that this node lacks, the most read first.
     fn keep_popular(&self, mut keys: Vec<PopularKey>, are_inherited: bool) -> Vec<HashedKey> {
         let view = self.cluster.glance();

@@ -1,6 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{lag::Lag, misses::Misses, paxos::Lanes, popular::Popularity, room::Standing};
+use super::{doubts::Doubts, lag::Lag, misses::Misses, paxos::Lanes, popular::Popularity, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -29,6 +29,7 @@ pub struct VnodeStates {
     /// No other lock is taken under it.
     pub(crate) standing: Mutex<Standing>,
     pub(crate) popularity: Popularity,
+    pub(crate) doubts: Doubts,
     pub(super) lanes: Lanes,
     pub(crate) lag: Lag,
     pub(crate) misses: Misses,
@@ -60,6 +61,7 @@ impl VnodeStates {
             unchecked: Mutex::default(),
             orphaned: Mutex::default(),
             standing: Mutex::default(),
+            doubts: Doubts::default(),
             popularity: Popularity::new(),
         }
     }

@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Hands over each vnode to its partner, and again whenever the owners that serve it have changed.
 pub(super) async fn follow_owners(replicas: &Replicas) {
     let (local, mut done) = (&replicas.local, BTreeMap::new());
-    while !local.vnodes.popularity.cluster_evicts() {
+    while !local.cluster_evicts() {
         sleep(IDLE).await;
     }
     let mut views = local.cluster.subscribe();
@@ -59,7 +59,7 @@ pub(super) async fn follow_owners(replicas: &Replicas) {
 /// Leaves this node's popular keys on two other owners, so that the next node may stop as soon as this one is back.
 pub(crate) async fn before_stop(replicas: &Replicas) {
     let (view, mut due) = (replicas.local.cluster.view(), BTreeMap::<u16, Vec<Vnode>>::new());
-    if !replicas.local.vnodes.popularity.cluster_evicts() {
+    if !replicas.local.cluster_evicts() {
         return;
     }
     for vnode in view.my_vnodes() {

@@ -56,9 +56,9 @@ async fn follow_homes(Replicas { local, .. }: &Replicas) {
     }
 }
 
-/// Once this node has evicted a value, tells that to each living node, and again to each that has been away.
+/// Once this node has evicted a value, before or after its start, tells that to each living node, and again to each that has been away.
 async fn announce_eviction(Replicas { local, peers }: &Replicas) {
-    while !local.store.evicts_shared_keys() {
+    while !local.store.evicts_shared_keys() && !local.store.lacks_evicted_values() {
         sleep(IDLE).await;
     }
     local.vnodes.popularity.note_eviction();

@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) async fn send_each(replicas: &Replicas, metrics: &Metrics) {
     let (store, popularity) = (&replicas.local.store, &replicas.local.vnodes.popularity);
-    while !popularity.cluster_evicts() {
+    while !replicas.local.cluster_evicts() {
         sleep(IDLE).await;
     }
     let (mut counted_at, mut counted) = (Instant::now(), metrics.requests.hits());

@@ -22,6 +22,7 @@
 //! snapshot stays until the next stop replaces it, and is never used.
 
 mod compressed;
+mod doubts;
 mod flash;
 mod room;
 mod threads;
@@ -37,7 +38,7 @@ use shoal_membership::{
     HybridClock,
     env::{Clock, SnapshotFile},
 };
-use shoal_peer::batch;
+use shoal_peer::{batch, message::Doubt};
 use shoal_proto::{
     convert::DecodeError,
     types::{
@@ -123,6 +124,7 @@ pub(crate) struct Resumed {
     head: SnapshotHead,
     vnodes: Vec<(Vnode, RebuildState)>,
     transactions: BTreeMap<Vnode, Promise>,
+    pub(crate) doubts: Vec<Doubt>,
     /// How many entries there were.
     pub(crate) entries: u64,
     /// How many of them the policy has evicted.
@@ -147,7 +149,7 @@ pub(crate) fn save(replica: &LocalReplica, time: KnownTime, file: &dyn SnapshotF
             write(&mut out, compressed::MARK)?;
         }
         let head = wire::Head::from(head(replica, time)).encode_to_vec();
-        write(&mut out, &[head, flash::save_log(store), room::save(store)].concat())?;
+        write(&mut out, &[head, flash::save_log(store), room::save(store), doubts::save(replica)].concat())?;
         let mut vnodes = replica.cluster.view().held_vnodes();
         vnodes.retain(|vnode| replica.vnodes.held_trust(*vnode) != Trust::Starting);
         threads::gather(
@@ -290,8 +292,14 @@ pub(crate) fn load(
     if now_ms < i128::from(head.at.0) {
         return Err(SnapshotError::Clock);
     }
-    let mut resumed =
-        Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0, evicted: 0 };
+    let mut resumed = Resumed {
+        head,
+        vnodes: Vec::new(),
+        transactions: BTreeMap::new(),
+        doubts: doubts::load(&first)?,
+        entries: 0,
+        evicted: 0,
+    };
     // As of when it was written: whatever has expired since is found to have once the time is known.
     let restore = store.restore(room::load(&first, store)?, head.at);
     let (entries, lost) = Default::default();

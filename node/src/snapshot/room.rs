@@ -11,7 +11,7 @@ struct HeadAppendix {
     max_bytes: Option<u64>,
     #[prost(string, tag = "102")]
     policy: String,
-    /// See [`Store::is_whole`].
+    /// The opposite of [`Store::may_have_evicted`].
     #[prost(bool, tag = "103")]
     is_whole: bool,
 }
@@ -38,6 +38,6 @@ fn of(store: &Store) -> HeadAppendix {
     HeadAppendix {
         max_bytes: Some(store.stats().max_bytes),
         policy: store.memory_policy().name().into(),
-        is_whole: store.is_whole(),
+        is_whole: !store.may_have_evicted(),
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
+    doubts::Doubts,
     policy::Spared,
     regions,
     watermarks::Marks,
@@ -26,7 +27,7 @@ pub(crate) struct Agreement {
     crowded_shards: AtomicIsize,
     /// The shards whose locks have reached their share.
     shards_full_of_locks: AtomicIsize,
-    may_have_evicted: AtomicBool,
+    pub(crate) doubts: Doubts,
     evicts_shared_keys: AtomicBool,
     /// See [`Store::is_whole`].
     has_gaps: AtomicBool,
@@ -36,8 +37,7 @@ pub(crate) struct Agreement {
 
 impl Agreement {
     pub(crate) fn new(vnodes: u16, digests: Digests) -> Self {
-        let (crowded_shards, shards_full_of_locks, may_have_evicted, evicts_shared_keys, has_gaps) =
-            Default::default();
+        let (crowded_shards, shards_full_of_locks, doubts, evicts_shared_keys, has_gaps) = Default::default();
         let (marks, other_homes) =
             (Marks::new(vnodes), (0..vnodes).map(|_| AtomicBool::new(false)).collect());
         Self {
@@ -46,7 +46,7 @@ impl Agreement {
             retention: OnceLock::new(),
             crowded_shards,
             shards_full_of_locks,
-            may_have_evicted,
+            doubts,
             evicts_shared_keys,
             has_gaps,
             other_homes,
@@ -63,12 +63,6 @@ impl Agreement {
     #[inline]
     pub(crate) fn has_other_home(&self, vnode: Vnode) -> bool {
         self.other_homes.get(usize::from(vnode.0)).is_some_and(|flag| flag.load(Relaxed))
-    }
-
-    #[inline]
-    pub(crate) fn note_eviction(&self) {
-        raise(&self.may_have_evicted);
-        self.note_gap();
     }
 
     #[inline]
@@ -136,17 +130,21 @@ impl Store {
         confirmed.max(settled).into_iter().for_each(|through| self.confirm(vnode, through));
         settled.into_iter().for_each(|through| self.settle(vnode, through));
         settled.into_iter().for_each(|through| self.agreement.marks.note_dropped(vnode, through));
-        if settled.is_some() && self.layout.policy.spared() != Spared::All {
-            // The source of its values may have.
-            raise(&self.agreement.may_have_evicted);
-        }
     }
 
     /// Whether it may lack values that other owners hold, although it has missed no write. Ask after the read that has found none.
+    /// It holds for the data and not for the process: snapshots and rebuilds pass it on.
     #[doc(hidden)]
     #[inline]
     pub fn may_have_evicted(&self) -> bool {
-        self.agreement.may_have_evicted.load(Relaxed)
+        self.agreement.has_gaps.load(Relaxed)
+    }
+
+    /// Whether it may lack values under a policy that evicts, so that even a quorum of the owners may lack one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn lacks_evicted_values(&self) -> bool {
+        self.may_have_evicted() && self.layout.policy.spared() != Spared::All
     }
 
     /// Whether it has run out of memory since it [shares its keys](Self::share_keys).

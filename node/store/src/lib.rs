@@ -66,6 +66,7 @@ mod compaction;
 mod compression;
 mod copies;
 mod digest;
+mod doubts;
 mod entries;
 mod fault;
 mod flash;
@@ -110,6 +111,7 @@ pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
 pub use copies::Hits;
 pub use digest::Digest;
+pub use doubts::InDoubt;
 pub use flash::{FlashConfig, FlashDevice, FlashFile, FlashState, Loads};
 pub use found::Found;
 #[doc(hidden)]

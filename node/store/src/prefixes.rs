@@ -3,16 +3,23 @@
 use super::{Store, arena::Loc, entries::Entries, record};
 use bytes::Bytes;
 use shoal_proto::types::{Keyspace, Vnode};
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64,
+        Ordering::{self, Relaxed},
+    },
+};
 
 /// About how many entries one step of the first count visits.
 const COUNTED_AT_ONCE: usize = 1024;
 
-/// The bytes under each prefix in one shard. It counts each vnode once, and follows its changes from then on.
-#[derive(Default)]
+/// One shard's part in measuring the prefixes. It counts each vnode once, and follows its changes from then on.
+#[derive(Clone, Default)]
 pub(super) struct PrefixBytes {
     prefixes: Arc<[Bytes]>,
-    bytes: Vec<u64>,
+    /// The bytes of all shards: a row for each vnode, with a cell for each prefix.
+    bytes: Arc<[AtomicU64]>,
     /// The vnodes below this one are counted.
     counted: u16,
 }
@@ -22,7 +29,7 @@ impl PrefixBytes {
     #[inline]
     pub(super) fn add(&mut self, entries: &Entries, at: Loc) {
         if self.counted > 0 {
-            self.change(entries, at, u64::saturating_add);
+            self.change(entries, at, AtomicU64::fetch_add);
         }
     }
 
@@ -30,18 +37,17 @@ impl PrefixBytes {
     #[inline]
     pub(super) fn remove(&mut self, entries: &Entries, at: Loc) {
         if self.counted > 0 {
-            self.change(entries, at, u64::saturating_sub);
+            self.change(entries, at, AtomicU64::fetch_sub);
         }
     }
 
     #[cold]
-    fn change(&mut self, entries: &Entries, at: Loc, by: fn(u64, u64) -> u64) {
+    fn change(&mut self, entries: &Entries, at: Loc, by: fn(&AtomicU64, u64, Ordering) -> u64) {
         if record::is_value(entries.head(at)) && entries.vnode(at).0 < self.counted {
             let name = Keyspace::name_of(entries.key_start(at));
-            for (_, bytes) in
-                self.prefixes.iter().zip(&mut self.bytes).filter(|(prefix, _)| name.starts_with(prefix))
-            {
-                *bytes = by(*bytes, entries.weight(at));
+            let row = &self.bytes[usize::from(entries.vnode(at).0) * self.prefixes.len()..];
+            for (_, bytes) in self.prefixes.iter().zip(row).filter(|(prefix, _)| name.starts_with(prefix)) {
+                by(bytes, entries.weight(at), Relaxed);
             }
         }
     }
@@ -65,9 +71,11 @@ impl Store {
     /// Measures these prefixes from now on. The numbers are complete once [`Store::count_prefixes`] returns false.
     #[doc(hidden)]
     pub fn measure_prefixes(&self, prefixes: &Arc<[Bytes]>) {
+        let cells = usize::from(self.layout.vnodes) * prefixes.len();
+        let bytes: Arc<[_]> = (0..cells).map(|_| AtomicU64::new(0)).collect();
         for shard in &self.shards {
             shard.lock().prefixes =
-                PrefixBytes { prefixes: prefixes.clone(), bytes: vec![0; prefixes.len()], counted: 0 };
+                PrefixBytes { prefixes: prefixes.clone(), bytes: bytes.clone(), counted: 0 };
         }
     }
 
@@ -77,11 +85,13 @@ impl Store {
         self.shards.iter().any(|shard| shard.lock().count_prefixes(self.layout.vnodes))
     }
 
-    /// The bytes charged for the values under each measured prefix, in all keyspaces together.
+    /// The bytes charged for the values of `vnodes` under each measured prefix, in all keyspaces together.
     #[doc(hidden)]
-    pub fn prefix_bytes(&self) -> Vec<u64> {
-        let each = self.shards.iter().map(|shard| shard.lock().prefixes.bytes.clone());
-        each.reduce(|sums, own| sums.iter().zip(own).map(|(sum, own)| sum + own).collect())
-            .unwrap_or_default()
+    pub fn prefix_bytes(&self, vnodes: &[Vnode]) -> Vec<u64> {
+        let PrefixBytes { prefixes, bytes, .. } = self.shards[0].lock().prefixes.clone();
+        let cell = |vnode: &Vnode, prefix| bytes.get(usize::from(vnode.0) * prefixes.len() + prefix);
+        let cells = |prefix: usize| vnodes.iter().filter_map(move |vnode| cell(vnode, prefix));
+        let sum = |prefix| cells(prefix).map(|it: &AtomicU64| it.load(Relaxed) as i64).sum::<i64>();
+        (0..prefixes.len()).map(|prefix| sum(prefix).try_into().unwrap_or(0)).collect()
     }
 }

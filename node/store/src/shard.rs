@@ -3,6 +3,7 @@
 mod admission;
 mod cooling;
 mod copies;
+mod doubts;
 mod edited;
 mod eviction_records;
 mod imports;
@@ -128,6 +129,9 @@ pub(super) struct Shard {
     eviction_records: Sum,
     /// The tag of the newest that was dropped for room before it was settled.
     newest_dropped_record: Option<Tag>,
+    /// See [`Store::newest_forgotten`](crate::Store::newest_forgotten).
+    pub(super) newest_forgotten: Option<Tag>,
+    pub(super) evicted_in_doubt: u64,
     pass: Pass,
     /// Guarded tombstones exceed their room.
     is_crowded: bool,
@@ -180,6 +184,8 @@ impl Shard {
             prefixes: PrefixBytes::default(),
             eviction_records: Sum::default(),
             newest_dropped_record: None,
+            newest_forgotten: None,
+            evicted_in_doubt: 0,
             pass: Pass::default(),
             is_crowded: false,
             has_room_for_locks: true,
@@ -643,8 +649,9 @@ impl Shard {
         })
     }
 
-    /// The key's entry, which is no value that has expired.
+    /// The key's entry, which is no value that has expired or is in doubt.
     pub(super) fn find(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
+        self.evict_in_doubt(place.vnode, place.hash);
         let at = self.entries.find(place.vnode, place.hash, place.key)?;
         let due = record::due(self.entries.head(at)).filter(|_| !fault::active("resurrect_expired"));
         if due.is_none_or(|due| due > now) {

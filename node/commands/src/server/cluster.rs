@@ -10,7 +10,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::container("CLUSTER", "Describes who owns which hash slots", CLUSTER).group("cluster"),
     Command::new("CLUSTERSCAN", -2, Route::Plain(Plain::ClusterScan))
         .doc(
-            "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+            "cursor [MATCH pattern] [COUNT count] [TYPE type] [WITHGAPS]",
             "Walks over all keys of the whole cluster, at a consistency level",
         )
         .flags(KEYSPACE | READ_ONLY)

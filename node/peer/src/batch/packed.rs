@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     message::{
-        Absent, Capacity, Changes, Claim, Entries, Grant, LastUse, OldValue, Period, PopularKey, Progress,
-        Refetched, RefusedCommands, Standing, Symptoms, Vitals, Walk,
+        Absent, Capacity, Changes, Claim, Doubt, Entries, Grant, KeyPattern, LastUse, OldValue, Period,
+        PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms, TagRange, Vitals, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -186,6 +186,9 @@ structs! {
     Walk { generation, source_generation, vnode, after }
     Entries { entries, uses, next, is_whole }
     Changes { listed, next }
+    Doubt { owner, keys, vnodes }
+    KeyPattern { keyspace, glob }
+    TagRange { above, through }
     PopularKey { key, hits }
     Refetched { key, entry, confirmed }
     Listed { hash, version, ghost }

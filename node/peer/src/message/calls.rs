@@ -1,8 +1,8 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
 use super::{
-    Absent, Call, Capacity, Changes, Claim, Entries, Grant, HashedKey, LastUse, OldValue, Period, PopularKey,
-    Progress, Refetched, Standing, Symptoms, Vitals, Walk,
+    Absent, Call, Capacity, Changes, Claim, Doubt, Entries, Grant, HashedKey, LastUse, OldValue, Period,
+    PopularKey, Progress, Refetched, Standing, Symptoms, Vitals, Walk,
 };
 use crate::{
     batch::{Packed, Source},
@@ -169,6 +169,14 @@ calls! {
     53 Refetch { clock: Tag, keys: Vec<(HashedKey, u64)> } -> Vec<Option<Refetched>>;
     /// For each hash and version that the node lacks, whether it was an extra copy there that would be evicted by now.
     54 FindExtraCopies { vnode: Vnode, versions: Vec<(u64, Version)> } -> Vec<bool>;
+    /// Whether the node may lack values that it has evicted, and that another owner still holds.
+    55 LacksEvicted -> bool;
+    /// Has the node keep a doubt: until it has resolved it if it is the owner, and otherwise until the owner has it.
+    56 KeepDoubt { doubt: Doubt } -> ();
+    /// The doubts that the node keeps for `owner`.
+    57 GetDoubts { owner: NodeId } -> Vec<Doubt>;
+    /// For each key and revision, whether the node holds a value that is neither newer nor in doubt.
+    58 Vouch { values: Vec<(HashedKey, Tag)> } -> Vec<bool>;
 
     /// The vnodes that the node holds in full.
     60 ListReadyVnodes -> Vec<Vnode>;

@@ -7,12 +7,14 @@
 
 mod calls;
 mod claims;
+mod doubts;
 mod popular;
 mod replies;
 mod walks;
 
 pub use calls::*;
 pub use claims::{Claim, Grant};
+pub use doubts::{Doubt, KeyPattern, TagRange};
 pub use popular::{HashedKey, PopularKey, Refetched};
 pub use replies::{
     Absent, Capacity, LastUse, OldValue, Period, Progress, RefusedCommands, Standing, Symptoms, Vitals,

@@ -26,6 +26,11 @@ fn samples() -> Vec<(Request, Reply)> {
         compresses: true,
         lacked: 6,
     };
+    let doubt = Doubt {
+        owner: NodeId::new("a").unwrap(),
+        keys: Some(KeyPattern { keyspace: 1, glob: "page:*".into() }),
+        vnodes: vec![(Vnode(2), TagRange { above: None, through: Tag::FIRST })],
+    };
     let mut tiers = TierStats::default();
     tiers.flash_hits = 7;
     let topics = |kind| ListTopics { kind, pattern: "*".into() }.into();
@@ -101,6 +106,10 @@ fn samples() -> Vec<(Request, Reply)> {
             FindExtraCopies { vnode: Vnode(1), versions: vec![(2, refetched.entry.rank())] }.into(),
             Reply::FindExtraCopies(vec![true]),
         ),
+        (LacksEvicted.into(), Reply::LacksEvicted(true)),
+        (KeepDoubt { doubt: doubt.clone() }.into(), Reply::KeepDoubt(())),
+        (GetDoubts { owner: doubt.owner.clone() }.into(), Reply::GetDoubts(vec![doubt])),
+        (Vouch { values: vec![((Vnode(1), 2), Tag::FIRST)] }.into(), Reply::Vouch(vec![false])),
         (AnnounceEviction.into(), Reply::AnnounceEviction(())),
         (
             ReportHits { popular: popular.clone(), sampled: vec![(Vnode(4), 5)] }.into(),

@@ -188,10 +188,17 @@ impl Cluster {
 
     /// Runs one idempotent command, which must succeed.
     pub(super) async fn ask(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
+        let reply = self.reply(database, words).await?;
+        reply.checked()?;
+        Ok(reply)
+    }
+
+    /// Runs one idempotent command, whose reply may be an error.
+    async fn reply(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
         let mut answer = Reply::Nil;
         let mut keep = |_, reply| {
             answer = reply;
-            answer.checked().map(drop)
+            Ok(())
         };
         self.run(database, &[&Request::idempotent(words)], &mut keep).await?;
         Ok(answer)
@@ -206,17 +213,35 @@ impl Cluster {
 pub(super) struct Scan {
     database: u64,
     cursor: Option<Bytes>,
+    /// Whether an owner that was not heard may hold further keys. `None` if the walk does not ask, or a node cannot tell.
+    pub(super) may_lack_keys: Option<bool>,
 }
 
 impl Scan {
+    /// A walk after which the keys that it has not shown stay gone.
     pub(super) fn new(database: u64) -> Self {
-        Self { database, cursor: Some("0".into()) }
+        Self { database, cursor: Some("0".into()), may_lack_keys: None }
+    }
+
+    /// A walk that leaves an absent owner its keys, and notes that it may lack them.
+    pub(super) fn with_gaps(database: u64) -> Self {
+        Self { may_lack_keys: Some(false), ..Self::new(database) }
     }
 
     /// At least one key; `None` at the end.
     pub(super) async fn page(&mut self, cluster: &mut Cluster) -> Result<Option<Vec<Bytes>>> {
         while let Some(cursor) = &self.cursor {
-            let page = cluster.ask(self.database, &[b"CLUSTERSCAN", cursor, b"COUNT", b"1000"]).await?;
+            let mut words: Vec<&[u8]> = vec![b"CLUSTERSCAN", cursor, b"COUNT", b"1000"];
+            words.extend(self.may_lack_keys.map(|_| &b"WITHGAPS"[..]));
+            let page = cluster.reply(self.database, &words).await?;
+            // Nodes up to 0.1.4 lack the option.
+            if page == Reply::Error("ERR syntax error".into()) && self.may_lack_keys.take().is_some() {
+                continue;
+            }
+            page.checked()?;
+            if let Some(may_lack_keys) = &mut self.may_lack_keys {
+                *may_lack_keys |= page.at(2)?.number()? != 0;
+            }
             self.cursor = Some(page.at(0)?.text()?).filter(|cursor| cursor != "0");
             let keys = page.at(1)?.items()?;
             if !keys.is_empty() {

@@ -224,7 +224,8 @@ impl Dump {
                 progress.report().skip("libraries of functions (see --format)", None);
             }
         }
-        let mut exporter = Exporter { writer, audience, progress };
+        let mut exporter =
+            Exporter { writer, audience, progress, may_lack_keys: false, has_met_old_node: false };
         for database in 0..DATABASES as u64 {
             let is_single = single.contains(&database);
             let vnodes = if is_single { 1 } else { status.vnodes.try_into()? };
@@ -239,6 +240,15 @@ impl Dump {
             }
             exporter.database(&mut cluster, database, vnodes, undo).await?;
         }
+        if exporter.may_lack_keys {
+            progress.report().skip(
+                "any keys whose only copy is on an owner that did not answer (the file may lack keys)",
+                None,
+            );
+        }
+        if exporter.has_met_old_node {
+            progress.say("warning: the node runs an older release, so the file may lack keys if the cluster has ever evicted");
+        }
         Ok(exporter.writer.finish()?)
     }
 }
@@ -247,6 +257,10 @@ struct Exporter<'a> {
     writer: Writer<'a>,
     audience: Audience,
     progress: &'a Progress,
+    /// An owner that was not heard may hold further keys.
+    may_lack_keys: bool,
+    /// A node has listed keys without telling that.
+    has_met_old_node: bool,
 }
 
 impl Exporter<'_> {
@@ -257,7 +271,7 @@ impl Exporter<'_> {
         vnodes: u16,
         mut undo: Option<UndoLog<'_>>,
     ) -> Result<()> {
-        let (mut scan, mut seen) = (Scan::new(database), BTreeSet::new());
+        let (mut scan, mut seen) = (Scan::with_gaps(database), BTreeSet::new());
         while let Some(mut keys) = scan.page(cluster).await? {
             let now = cluster.now().await?;
             if let Some(undo) = &mut undo {
@@ -280,6 +294,8 @@ impl Exporter<'_> {
             }
             read(cluster, database, &keys, &mut |key, value| self.add(database, key, value, now)).await?;
         }
+        self.may_lack_keys |= scan.may_lack_keys == Some(true);
+        self.has_met_old_node |= scan.may_lack_keys.is_none();
         let Some(mut undo) = undo else { return Ok(()) };
         // Those that were deleted before the scan came to them.
         self.add_new(database, undo.read().await?, &mut seen, cluster.now().await?)?;

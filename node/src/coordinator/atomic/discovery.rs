@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     limits,
+    operations::CURSOR_SHIFT,
     replica::{Base, LocalReplica, Replicas},
 };
 use parking_lot::Mutex;
@@ -33,8 +34,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// How long the rehearsal of one batch may keep the driver from other vnodes.
 const REHEARSAL: Duration = Duration::from_millis(4);
-/// A cursor leaves out so many bits of a hash, because Lua's numbers have only 53.
-const CURSOR_SHIFT: u32 = 12;
 /// `DBSIZE` walks over so many keys. The count of the store includes those that have just expired.
 const WALKED_KEYS: u64 = 1_000;
 

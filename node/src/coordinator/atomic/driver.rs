@@ -573,7 +573,8 @@ impl Driver {
             writers,
             has_regions,
             owners,
-            may_have_evicted: local.store.may_have_evicted(),
+            may_have_evicted: local.store.may_have_evicted()
+                || (local.cluster_evicts() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
         };
 
@@ -712,6 +713,9 @@ impl Driver {
         if self.leader.undo_logs.cover(vnode) && !round.is_guess() {
             let may_write = operations.clone().any(|it| !is_read_only(&it.program));
             self.leader.undo_logs.note(vnode, &evidence, may_write, self.now.millis);
+        }
+        if !round.is_guess() && operations.clone().any(|it| !is_read_only(&it.program)) {
+            self.leader.doubt_unheard_owners(view, vnode, &evidence);
         }
         let mut slow = operations.clone().filter(|it| it.program.is_slow()).peekable();
         let time_limit =

@@ -121,6 +121,11 @@ impl Evidence {
             && !mutant::active("missing_key_leaves_no_tombstone")
     }
 
+    /// The owners that have made no promise.
+    pub(super) fn unheard(&self) -> impl Iterator<Item = u16> {
+        self.goal.targets.iter().copied().filter(|owner| self.promise(*owner).is_none())
+    }
+
     /// Whether a hint may still bring the evicted value to an owner that has missed it.
     fn may_be_hinted(&self, place: usize) -> bool {
         let knowing = self.copies(place).filter(|copy| Some(copy.version) == self.newest(place)).count();

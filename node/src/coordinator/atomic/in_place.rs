@@ -235,12 +235,13 @@ impl Leader {
             }
             entry.map(cell).unwrap_or_default()
         });
-        if !is_whole {
+        // Another owner may hold the value that this one has evicted.
+        if !is_whole || (lacks_key && local.store.may_have_evicted()) {
             return None;
         }
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
         let decision = self.run_briefly(call, &mut workspace)?;
-        if has_others && needs_others(&workspace, lacks_key && local.store.may_have_evicted()) {
+        if has_others && workspace.needs_quorum() && !mutant::active("lock_in_place") {
             return None;
         }
         let receipt = match (number, &decision) {
@@ -303,12 +304,6 @@ impl Leader {
     fn writer(&self, view: &ClusterView) -> Option<WriterId> {
         writer(view, view.my_index()?, self.regions.get())
     }
-}
-
-/// Whether the program has used a lock, or has acted on a miss that `may_be_eviction`: the value must not return from another owner.
-fn needs_others(workspace: &Workspace<'_>, may_be_eviction: bool) -> bool {
-    (workspace.needs_quorum() && !mutant::active("lock_in_place"))
-        || (may_be_eviction && workspace.cells().any(|(_, cell)| cell.item.is_none() && !cell.is_changed))
 }
 
 /// Whether the program was stopped for its work, has lacked keys, or exceeds what a round takes.

@@ -67,6 +67,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod undo_log;
+mod unheard;
 mod unpublished;
 mod vnode_locks;
 

@@ -286,23 +286,28 @@ impl Draft<'_> {
         Ok(decision)
     }
 
-    /// A program that may write has acted on every miss: `SREM` has removed nothing. So a value that a silent owner holds must not
-    /// return, and the key gets a tombstone. False if there is no room for one.
+    /// A program that may write has acted on every miss: `SREM` has removed nothing, and `HSET` has begun a new hash. So all owners
+    /// are asked. A value that a silent one holds must not return, so a key without an edit gets a tombstone. False if there is no room for one.
     fn confirm_misses(&mut self, program: &Call, workspace: &mut Workspace<'_>) -> bool {
         let evidence = self.evidence;
-        let missing = workspace.cells().filter(|(_, cell)| cell.item.is_none() && !cell.is_rewritten);
         let unsure =
-            missing.map(|(named, _)| named).filter(|it| evidence.may_be_elsewhere(evidence.place(&it.key)));
-        let unsure = Vec::from_iter(unsure);
+            workspace.cells().filter(|(named, _)| evidence.may_be_elsewhere(evidence.place(&named.key)));
+        let unsure = Vec::from_iter(unsure.map(|(named, cell)| (named, cell.is_rewritten)));
         if unsure.is_empty() || program::is_query(program) {
             return true;
         }
         self.lacks_owners = true;
         // A tombstone would undo what another region has made of the key.
-        if program::is_read_only(program) || evidence.has_regions {
+        if program::is_read_only(program)
+            || evidence.has_regions
+            || unsure.iter().all(|(_, is_rewritten)| *is_rewritten)
+        {
             return true;
         }
-        unsure.iter().for_each(|named| workspace.store_anew(named));
+        unsure
+            .iter()
+            .filter(|(_, is_rewritten)| !is_rewritten)
+            .for_each(|(named, _)| workspace.store_anew(named));
         self.circumstances.room.as_ref().is_none_or(|room| room.can_guard(workspace))
     }
 

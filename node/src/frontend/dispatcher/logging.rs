@@ -227,7 +227,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::Flush { .. } => "FLUSHALL",
         Command::FlushKeyspace { .. } => "FLUSHDB",
         Command::SwapDatabases(..) => "SWAPDB",
-        Command::Scan(_) | Command::ScanSlots(..) => "SCAN",
+        Command::Scan(_) | Command::ScanSlots(..) | Command::Survey(_) => "SCAN",
         Command::Keys(_) => "KEYS",
         Command::RandomKey => "RANDOMKEY",
         Command::ListIn(_, command) => command_name(command),

@@ -143,6 +143,7 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
             | Reply::Namespace(_)
             | Reply::Members(_)
             | Reply::Scanned(_)
+            | Reply::Surveyed(..)
             | Reply::SlotCounts(_)
             | Reply::Slot(_),
         ) => Answer::Failure(super::batch::mismatch()),

@@ -36,6 +36,9 @@ pub(super) trait Coordination: Sync {
 
     fn reaches_all_owners(&self, key: &Key) -> bool;
 
+    /// Whether an owner may have evicted a value that another one holds.
+    fn cluster_evicts(&self) -> bool;
+
     /// Whether one atomic operation that stands for all these needs no quorum.
     fn are_at_one(&self, operations: &[(Operation, Key)], options: &RequestOptions) -> bool;
 
@@ -93,6 +96,10 @@ impl Coordination for Dispatcher {
 
     fn needs_only_leader(&self, command: &Command, options: &RequestOptions) -> bool {
         Dispatcher::needs_only_leader(self, command, options)
+    }
+
+    fn cluster_evicts(&self) -> bool {
+        self.coordinator.cluster_evicts()
     }
 
     fn reaches_all_owners(&self, key: &Key) -> bool {

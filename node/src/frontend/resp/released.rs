@@ -90,6 +90,10 @@ impl Coordination for NoCoordinator {
         false
     }
 
+    fn cluster_evicts(&self) -> bool {
+        false
+    }
+
     fn reaches_all_owners(&self, _: &Key) -> bool {
         false
     }

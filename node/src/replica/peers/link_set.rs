@@ -41,6 +41,11 @@ impl LinkSet {
         &self.by_lane[lane_of(vnode, self.by_lane.len())]
     }
 
+    /// For how long the peer has owed an answer on some stream of operations.
+    pub(crate) fn overdue(&self, now: tokio::time::Instant) -> std::time::Duration {
+        self.operations.iter().map(|link| link.overdue(now)).max().unwrap_or_default()
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.operations.iter().chain([&self.bulk])
     }

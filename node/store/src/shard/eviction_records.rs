@@ -76,7 +76,6 @@ impl Shard {
             }
             self.displace(at, vnode, hash);
         }
-        self.agreement.note_eviction();
         let new = New::without_value(hash, eviction_record, &[]);
         if self.would_drop_first(&new) {
             self.agreement.marks.note_dropped(vnode, version.stamp());
@@ -189,7 +188,7 @@ impl Shard {
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
     pub(super) fn evict(&mut self, at: Loc, hash: u64) {
         sometimes("value evicted");
-        self.agreement.note_eviction();
+        self.agreement.note_gap();
         let value = self.entries.fields(at);
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);

@@ -62,6 +62,7 @@ impl Shard {
 
     /// The entry whose key has this hash.
     pub(crate) fn fetch(&mut self, vnode: Vnode, hash: u64, now: UnixMillis) -> Option<(Key, Held)> {
+        self.evict_in_doubt(vnode, hash);
         let at = self.entries.find_by_hash(vnode, hash)?;
         if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
             self.expire_value(at, now);

@@ -132,7 +132,9 @@ impl Shard {
         {
             let held = self.entries.fields(at);
             self.agreement.note_drop(&held);
-            match (self.is_settled(&held), held.kind) {
+            let is_settled = self.is_settled(&held);
+            self.newest_forgotten = self.newest_forgotten.max((!is_settled).then_some(held.tag));
+            match (is_settled, held.kind) {
                 (true, _) => self.counters.settled += 1,
                 (false, Kind::EvictionRecord { .. }) => {
                     self.counters.eviction_records_dropped += 1;

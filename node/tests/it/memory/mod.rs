@@ -8,3 +8,4 @@ mod nothing_returns;
 mod resident_memory;
 mod room;
 mod second_copies;
+mod sole_copies;

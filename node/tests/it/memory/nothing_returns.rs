@@ -14,14 +14,14 @@ use shoal_node::{
 use shoal_proto::types::Database;
 use std::time::Duration;
 
-const NEVER: Duration = Duration::from_secs(3600);
-const OFTEN: Duration = Duration::from_millis(250);
+pub(super) const NEVER: Duration = Duration::from_secs(3600);
+pub(super) const OFTEN: Duration = Duration::from_millis(250);
 /// So many tombstones of [long keys](each) take twice their room.
 const OVERFLOW: usize = 200;
-const KEYS: usize = 12;
+pub(super) const KEYS: usize = 12;
 
 /// Three small nodes that keep their memory over a stop, and whose hints expire at once.
-fn prepare(settle_step: Duration) -> TestCluster {
+pub(super) fn prepare(settle_step: Duration) -> TestCluster {
     let mut cluster = TestCluster::prepare(3, |config| {
         let (hint_window, rebuild_patience) = (Duration::from_millis(1), NEVER);
         *config = NodeConfig {
@@ -40,7 +40,7 @@ fn prepare(settle_step: Duration) -> TestCluster {
     cluster
 }
 
-async fn start(mut cluster: TestCluster) -> TestCluster {
+pub(super) async fn start(mut cluster: TestCluster) -> TestCluster {
     for i in 0..3 {
         cluster.start_node(i).await;
     }
@@ -48,7 +48,7 @@ async fn start(mut cluster: TestCluster) -> TestCluster {
     cluster
 }
 
-async fn restart(cluster: &mut TestCluster, i: usize) {
+pub(super) async fn restart(cluster: &mut TestCluster, i: usize) {
     cluster.start_node(i).await;
     wait_linked(cluster).await;
 }
@@ -59,7 +59,7 @@ async fn wait_linked(cluster: &TestCluster) {
 }
 
 /// Runs `commands` `count` times at `level`, and returns the replies. `#` is the number of the run, `+` a kilobyte.
-async fn each(
+pub(super) async fn each(
     cluster: &TestCluster,
     (node, level): (usize, &str),
     count: usize,
@@ -74,7 +74,7 @@ async fn each(
     replies
 }
 
-async fn check_each(
+pub(super) async fn check_each(
     cluster: &TestCluster,
     through: (usize, &str),
     count: usize,
@@ -84,7 +84,7 @@ async fn check_each(
     assert_eq!(each(cluster, through, count, commands).await, vec![replies; count], "{commands}");
 }
 
-async fn wait_settled(cluster: &TestCluster, nodes: &[usize]) {
+pub(super) async fn wait_settled(cluster: &TestCluster, nodes: &[usize]) {
     let traces =
         |i: &usize| cluster.metric(*i, "shoal_store_markers") + cluster.metric(*i, "shoal_store_ghosts");
     eventually("tombstones and eviction records are settled", async || nodes.iter().all(|i| traces(i) == 0))
@@ -92,7 +92,7 @@ async fn wait_settled(cluster: &TestCluster, nodes: &[usize]) {
 }
 
 /// Writes other values until nodes 0 and 1 hold nothing else.
-async fn evict_all(cluster: &TestCluster) {
+pub(super) async fn evict_all(cluster: &TestCluster) {
     // The key that was edited last is evicted last.
     let commands = format!("INCR pages; SET page# {}", "+".repeat(50));
     eventually("the small nodes have evicted all keys", async || {

@@ -16,6 +16,7 @@ use crate::{
         quorum::{Places, each_place, first_owner::rank, places_of},
     },
     mutant,
+    replica::home,
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::Link;
@@ -64,8 +65,8 @@ impl Driver<'_, '_> {
         if let Some(place) = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind()) {
             return Some(Choice { place, owner: owners[place], is_own: true, timeout: None });
         }
-        if let Some(place) = self.needed_home().filter(|place| among & 1 << place != 0 && !is_own(*place)) {
-            return Some(Choice { place, owner: owners[place], is_own: false, timeout: Some(HOME_PATIENCE) });
+        if let Some(home) = self.needed_home().filter(|home| among & 1 << home.place != 0) {
+            return Some(home);
         }
         let follows_edit = self.follows_edit();
         let may_spread = !follows_edit && !matches!(self.request.job, Job::Query(_));
@@ -188,16 +189,22 @@ impl Driver<'_, '_> {
         }
     }
 
-    /// The place of the key's home, if the read has asked an owner and found nothing yet. In a full cluster only the home may hold a cold key.
+    /// The key's home, if that is another node, and the read has asked an owner and found nothing yet. Only the home may hold a cold key.
+    /// Where owners are known to evict, it is worth asking before the first answer, and waiting for.
     #[inline]
-    fn needed_home(&self) -> Option<usize> {
-        let is_needed = self.batch.coordinator.replicas.local.vnodes.popularity.cluster_evicts()
-            && matches!(&self.request.stage, Stage::Reading(read) if read.asked() > 0 && read.found().is_none());
-        let (view, now) = (is_needed.then(|| self.view())?, self.batch.began + self.batch.elapsed);
-        let mut owners = view.owners(self.request.vnode).iter().copied().enumerate();
-        let (place, home) = owners.find(|(_, it)| view.member(*it).live && view.is_ready(*it))?;
-        let stall = self.late_owners(false).stalled_for([home].into_iter(), now);
-        (!view.is_slow(home) && stall < HOME_PATIENCE).then_some(place)
+    fn needed_home(&self) -> Option<Choice> {
+        let Stage::Reading(read) = &self.request.stage else { return None };
+        let evicts = self.batch.coordinator.cluster_evicts();
+        (read.found().is_none() && if evicts { read.asked() } else { read.answered() } > 0).then_some(())?;
+        let (view, late, now) = (self.view(), self.late_owners(false), self.batch.began + self.batch.elapsed);
+        let owner =
+            home(view, self.request.vnode).filter(|it| Some(*it) != view.my_index() && !view.is_slow(*it))?;
+        let place = view.owners(self.request.vnode).iter().position(|it| *it == owner)?;
+        let (is_prompt, timeout) = match evicts {
+            true => (late.stalled_for([owner].into_iter(), now) < HOME_PATIENCE, Some(HOME_PATIENCE)),
+            false => (!late.is_late(owner, now), late.timeout(owner)),
+        };
+        is_prompt.then_some(Choice { place, owner, is_own: false, timeout })
     }
 
     /// See [`Terms::leader`](crate::coordinator::quorum::read::Terms::leader).

@@ -41,6 +41,8 @@ use std::sync::Arc;
 /// What a request does with its key.
 pub(crate) enum Job {
     Get(Elements),
+    /// Reads a value, and hears all living owners before it misses. Any one of them may be alone with it.
+    Search(Elements),
     Exists,
     /// Runs a command that reads this one key.
     Query(Arc<Program>),
@@ -112,7 +114,9 @@ impl Driver<'_, '_> {
         match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
             Job::Expire(expire) if let Some(found) = self.own_base() => self.change_expiry(*expire, found),
-            Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
+            Job::Search(_) | Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => {
+                self.begin_read()
+            }
             Job::Edit => unreachable!("it begins with its call"),
             Job::Set(value, expiry)
                 if !self.is_traced()
@@ -148,7 +152,9 @@ impl Driver<'_, '_> {
         let chosen = |operation| named.or_else(|| levels::of_key(view, operation, key));
         let mut history = History::default();
         let level = match &self.request.job {
-            Job::Get(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => level(Operation::Get),
+            Job::Get(_) | Job::Search(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => {
+                level(Operation::Get)
+            }
             Job::Set(..) | Job::Store(_) => level(Operation::Set),
             Job::Edit => Consistency::One,
             Job::Delete => {
@@ -196,7 +202,7 @@ impl Driver<'_, '_> {
     #[inline]
     pub(super) fn needs_payload(&self) -> bool {
         match &self.request.job {
-            Job::Get(_) | Job::Query(_) | Job::Entry => true,
+            Job::Get(_) | Job::Search(_) | Job::Query(_) | Job::Entry => true,
             Job::Expire(expire) => expire.reads || !self.may_touch(),
             _ => false,
         }
@@ -277,6 +283,7 @@ impl Driver<'_, '_> {
                 }
                 self.end_read(found);
             }
+            Job::Search(_) => self.end_read(found),
             Job::Entry | Job::Version => self.end(Stage::Found(found)),
             Job::Expire(expire) => self.change_expiry(*expire, found),
             // The expiry of a hash's key lies in its value.
@@ -309,7 +316,7 @@ impl Driver<'_, '_> {
     fn end_read(&mut self, mut found: Found) {
         let Some(value) = &found.value else { return self.end(Stage::Found(found)) };
         let wanted = match self.request.job {
-            Job::Get(elements) => elements,
+            Job::Get(elements) | Job::Search(elements) => elements,
             Job::Expire(Expire { reads: true, .. }) => Elements::UnlessOversized,
             _ => Elements::None,
         };
@@ -361,8 +368,11 @@ impl Driver<'_, '_> {
     /// Changes the expiry of what its read has `found`.
     fn change_expiry(&mut self, expire: Expire, found: Found) {
         let owners = self.view().owners(self.request.vnode).len();
-        // The owners that were read may have evicted a value that another one still holds.
-        let has_unasked = self.request.level.is_quorum(owners) && usize::from(found.answered) < owners;
+        // The owners that were read may have evicted a value that another one still holds, so a round has to confirm the miss. A
+        // minority cannot run one, and does without it only if no owner has evicted.
+        let answered = usize::from(found.answered);
+        let has_unasked =
+            answered < owners && (2 * answered > owners || self.batch.coordinator.cluster_evicts());
         let mut touch = match expire.decide(&found, has_unasked, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
             Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),

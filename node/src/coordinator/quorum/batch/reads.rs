@@ -58,10 +58,12 @@ impl Driver<'_, '_> {
             terms.floor = floor(view, self.key(), &self.request.options);
         }
         let is_led = self.follow_edit_levels(&mut terms);
-        // Where writes take less than a quorum, any one owner may be alone with the version that a change has to build on.
-        if job.builds_on_read()
-            && !is_led
-            && coordinator.writes_to_minority(view, self.key(), &self.request.options)
+        // Where owners evict or writes take less than a quorum, any one owner may be alone with the version that a change has to build on.
+        if matches!(job, Job::Search(_))
+            || (job.builds_on_read()
+                && !is_led
+                && (coordinator.writes_to_minority(view, self.key(), &self.request.options)
+                    || coordinator.cluster_evicts()))
         {
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
             terms.slow = places_of(owners, |owner| view.is_slow(owner));

@@ -43,11 +43,16 @@ fn is_sync(request: &Request) -> Result<bool, CommandError> {
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(super) fn scan(request: &Request) -> Result<Plan, CommandError> {
+    Ok(scan_plan(Command::Scan(scan_step(request, request.len())?)))
+}
+
+/// The step that the first so many `words` of a request ask for.
+pub(super) fn scan_step(request: &Request, words: usize) -> Result<ScanRequest, CommandError> {
     let mut scan =
         ScanRequest { cursor: cursor(request.argument(1))?, count: COUNT, ..ScanRequest::default() };
     let (mut pattern, mut value_type) = (None, None);
-    for at in (2..request.len()).step_by(2) {
-        if at + 1 == request.len() {
+    for at in (2..words).step_by(2) {
+        if at + 1 == words {
             return Err(CommandError::Syntax);
         }
         match request.argument(at) {
@@ -62,14 +67,23 @@ pub(super) fn scan(request: &Request) -> Result<Plan, CommandError> {
         Some(Some(value_type)) => KeyFilter::Typed(*value_type, pattern),
         Some(None) => KeyFilter::Nothing,
     };
-    Ok(Plan::one(Command::Scan(scan), |reply, context| match reply {
-        Reply::Scanned(page) => Answer::written(context, |writer| {
-            writer.array(2);
+    Ok(scan)
+}
+
+pub(super) fn scan_plan(command: Command) -> Plan {
+    Plan::one(command, |reply, context| {
+        let (page, may_lack_keys) = match reply {
+            Reply::Scanned(page) => (page, None),
+            Reply::Surveyed(page, may_lack_keys) => (page, Some(may_lack_keys)),
+            _ => return Answer::NULL,
+        };
+        Answer::written(context, |writer| {
+            writer.array(2 + usize::from(may_lack_keys.is_some()));
             writer.bulk(page.cursor.to_string().as_bytes());
             Answer::keys(page.keys).write(writer);
-        }),
-        _ => Answer::NULL,
-    }))
+            may_lack_keys.into_iter().for_each(|it| writer.integer(it.into()));
+        })
+    })
 }
 
 /// `KEYS pattern`

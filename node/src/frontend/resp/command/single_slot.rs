@@ -42,7 +42,11 @@ pub(super) fn lead(
     if !row.runs_in_programs() || session.with_outcome {
         return Ok(false);
     }
-    if row.has(LISTS) && is_strict(frontend, session) {
+    // A leader lists its own copies, and other owners may hold what it has evicted.
+    let names_keys = matches!(plan.commands(), [Command::Scan(_) | Command::Keys(_) | Command::ListIn(..)]);
+    if (row.has(LISTS) && is_strict(frontend, session))
+        || (names_keys && frontend.coordination().cluster_evicts())
+    {
         return Ok(false);
     }
     let operations = operations(session, plan)?;

@@ -101,6 +101,10 @@ pub(super) fn keys(frontend: &RespFrontend, session: &Session, request: &Request
 
 /// `CLUSTERSCAN`
 pub(super) fn cluster_scan(request: &Request) -> Result<Plan, CommandError> {
+    let last = request.len() - 1;
+    if last.is_multiple_of(2) && is(request.argument(last), "WITHGAPS") {
+        return Ok(keyspace::scan_plan(Command::Survey(keyspace::scan_step(request, last)?)));
+    }
     Ok(over(Slots::all(), keyspace::scan(request)?))
 }
 

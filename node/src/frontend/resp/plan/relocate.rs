@@ -60,6 +60,7 @@ fn relocate(command: &mut Command, to: Keyspace, moved: impl Fn(&Key) -> MovedKe
         }
         Command::Scan(_)
         | Command::ScanSlots(..)
+        | Command::Survey(_)
         | Command::CountSlots(_)
         | Command::Keys(_)
         | Command::RandomKey

@@ -1,0 +1,68 @@
+//! Values that a client may have removed or replaced while this owner was not heard. The node says which are *in doubt*, and asks the
+//! other owners about them. Until it has, a lookup evicts such a value instead of finding it.
+
+use crate::Store;
+use parking_lot::RwLock;
+use shoal_proto::types::{Tag, Version, Vnode};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+/// Whether a version of a key is in doubt. The store calls it under a lock.
+pub type InDoubt = Box<dyn Fn(&[u8], &Version) -> bool + Send + Sync>;
+
+/// What is in doubt in each vnode. No other lock is taken under its own.
+#[derive(Default)]
+pub(crate) struct Doubts {
+    has_any: AtomicBool,
+    vnodes: RwLock<BTreeMap<Vnode, InDoubt>>,
+}
+
+impl Doubts {
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Relaxed)
+    }
+
+    pub(crate) fn cover(&self, vnode: Vnode, key: &[u8], version: &Version) -> bool {
+        self.vnodes.read().get(&vnode).is_some_and(|in_doubt| in_doubt(key, version))
+    }
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Says which values of `vnode` are in doubt from now on. One that the policy spares never is.
+    pub fn doubt(&self, vnode: Vnode, in_doubt: Option<InDoubt>) {
+        let Doubts { has_any, vnodes } = &self.agreement.doubts;
+        let mut vnodes = vnodes.write();
+        match in_doubt {
+            Some(in_doubt) => vnodes.insert(vnode, in_doubt),
+            None => vnodes.remove(&vnode),
+        };
+        has_any.store(!vnodes.is_empty(), Relaxed);
+    }
+
+    /// The revision of the value with this hash, and whether that value is in doubt.
+    #[must_use]
+    pub fn revision(&self, vnode: Vnode, hash: u64) -> Option<(Tag, bool)> {
+        self.lock_shard(hash).revision(vnode, hash)
+    }
+
+    /// Evicts the value with this hash, if it is still in doubt.
+    pub fn evict_in_doubt(&self, vnode: Vnode, hash: u64) {
+        self.lock_shard(hash).evict_in_doubt(vnode, hash);
+    }
+
+    /// How many values it has evicted because they were in doubt.
+    #[must_use]
+    pub fn evicted_in_doubt(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.lock().evicted_in_doubt).sum()
+    }
+
+    /// The newest change whose tombstone or eviction record was dropped for room, before all owners had it.
+    #[must_use]
+    pub fn newest_forgotten(&self) -> Option<Tag> {
+        self.shards.iter().filter_map(|shard| shard.lock().newest_forgotten).max()
+    }
+}
