@@ -532,6 +532,11 @@ impl LocalReplica {
             PutOutcome::Unchanged { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Superseded { by, was_live } => WriteAnswer { superseded_by: Some(by), was_live },
             PutOutcome::Sealed { through } => {
+                if cause == Cause::Hint
+                    && let Some(renewed) = self.renewed_hint(view, (vnode, key), entry, through, now)
+                {
+                    return self.put(view, vnode, key, &renewed, (cause, holders), now);
+                }
                 sometimes("write came after its time was sealed");
                 return Err(Refusal::Sealed { through });
             }
@@ -546,6 +551,23 @@ impl LocalReplica {
             }
         };
         Ok(answer)
+    }
+
+    /// A hint whose time is `sealed`, under a new change tag so that anti-entropy still spreads it. The owners may have gone on without
+    /// the only one that had the write. `None` unless this owner holds an older value, which proves that the key was not deleted since.
+    #[cold]
+    fn renewed_hint(
+        &self,
+        view: &ClusterView,
+        (vnode, key): (Vnode, &Key),
+        hint: &Entry,
+        sealed: Tag,
+        now: UnixMillis,
+    ) -> Option<Entry> {
+        let (held, version) = (self.peek(view, vnode, key).0?.rank(), hint.rank());
+        (!held.dead && held.stamp() < version.stamp() && version.ballot().is_none()).then_some(())?;
+        self.clock.observe(sealed);
+        Some(hint.clone().touched_at(self.clock.tick(now, version.tag.writer())?))
     }
 
     /// Under no stamp: what is asked for is what this node believes, whatever others do. `None` before there is a ring.

@@ -9,7 +9,7 @@
 //!
 //! A coordinator keeps the newest missed write per key and owner: at most 128 MiB per owner and a tenth of its memory, for 10
 //! min. When the link is back it replays them, unchanged, under a fresh fence. An expired hint becomes its tombstone. An owner
-//! refuses hints at or under `sealed`, and they are dropped: anti-entropy has compared their time. A node that stops in order
+//! refuses a hint at or under `sealed` unless it holds an older value of the key. A node that stops in order
 //! hands its hints to other members; those of a killed node are lost.
 
 mod hand_over;

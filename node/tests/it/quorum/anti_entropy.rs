@@ -27,9 +27,13 @@ fn next_tag(local: &LocalReplica) -> Tag {
 
 /// Writes to one owner alone, as a coordinator does that is gone before it can tell another.
 fn write(local: &Arc<LocalReplica>, key: &Key, entry: Entry) -> ReplicaAnswer {
+    send(local, key, entry, Cause::User)
+}
+
+fn send(local: &Arc<LocalReplica>, key: &Key, entry: Entry, cause: Cause) -> ReplicaAnswer {
     let view = local.cluster.view();
     let stamp = view.stamp(view.vnode_of(key.as_bytes()).unwrap());
-    local.handle(stamp.as_ref(), ReplicaOp::Write { key: key.clone(), entry, cause: Cause::User })
+    local.handle(stamp.as_ref(), ReplicaOp::Write { key: key.clone(), entry, cause })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,6 +86,29 @@ async fn what_an_owner_has_not_heard_was_deleted_is_deleted_there_and_then_forgo
     let found: Option<String> =
         at(Consistency::One, "GET").arg("key 5").query_async(&mut client).await.unwrap();
     assert_eq!(found, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hint_of_a_settled_time_replaces_an_older_value_but_undoes_no_deletion() {
+    let cluster = start().await;
+    let owners = [0, 1, 2].map(|i| cluster.node(i).local());
+    let [old, new] =
+        ["old", "new"].map(|it| Entry::live(next_tag(&owners[0]), 0, None, Value::new(it).unwrap()));
+    let deletion = Entry::tombstone(next_tag(&owners[0]));
+    for (n, entry) in [&old, &old, &deletion].into_iter().enumerate() {
+        assert!(owners.iter().all(|it| matches!(write(it, &key(n), entry.clone()), ReplicaAnswer::Write(_))));
+    }
+    let settled =
+        |n| owners[0].store.watermarks(owners[0].cluster.view().vnode_of(key(n).as_bytes()).unwrap()).settled;
+    eventually("all is settled, and the tombstone is gone", async || {
+        (0..3).all(|n| settled(n) > Some(deletion.rank().tag)) && cluster.node(0).dump().len() == 2
+    })
+    .await;
+    for (n, hint) in [&new, &deletion, &new].into_iter().enumerate() {
+        send(&owners[0], &key(n), hint.clone(), Cause::Hint);
+    }
+    let expected = [(b"key 0".to_vec(), b"new".to_vec())].into();
+    eventually("all owners have the hints", async || (0..3).all(|i| cluster.held(i) == expected)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
