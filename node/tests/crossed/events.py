@@ -124,7 +124,10 @@ def add_and_wait(cluster: Cluster, _: list[Node]) -> None:
 
 def change_members(cluster: Cluster, verb: str) -> bool:
     """Returns False if the cluster refuses because the keys that it may not evict would not fit."""
-    result = cluster.subject.run(verb)
+    for _ in range(5):
+        # The command gives up on a busy node after some seconds.
+        if "no answer within" not in (result := cluster.subject.run(verb)).stderr:
+            break
     if result.returncode and not ("--eviction-policy=noeviction" in cluster.flags and "room" in result.stdout + result.stderr):
         raise ChildProcessError(f"shoal {verb} has failed: {result.stdout}{result.stderr}")
     return not result.returncode

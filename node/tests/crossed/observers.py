@@ -1,6 +1,7 @@
 """The ways to look at the keys. Each must agree with the judge, and so with all others."""
 
 import json
+import os
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
@@ -56,6 +57,10 @@ def ask(node: Node, keys: list[Key], request: Callable[[Key], str], protocol: ty
     if failed() and not poll(repeat):
         raise TimeoutError(f"{node} cannot read {len(failed())} keys, such as {failed()[0].name}: {replies[failed()[0]]!r}")
     return replies
+
+
+def pattern(keys: list[Key]) -> str:
+    return os.path.commonprefix([key.name for key in keys]) + "*"
 
 
 class Observer:
@@ -145,6 +150,8 @@ class Listing(Observer):
         return [self.cluster.subject, self.cluster.bystander]
 
     def glance(self, node: Node, keys: list[Key], when: str) -> None:
+        # An absent owner may drop all that a listing has missed, which would hide what the changes have left on it.
+        keys = [key for key in keys if key.change == "untouched counter"]
         with suppress(OSError, Refusal):
             names = self.names(node, keys)
             self.early.append((f"{self.name} {when}", node, [key for key in keys if key.name not in names]))
@@ -173,14 +180,14 @@ class Scan(Listing):
     name = "SCAN"
 
     def names(self, node: Node, keys: list[Key]) -> set[str]:
-        return Resp(node, PATIENCE).scan(f"{PREFIX}*")
+        return Resp(node, PATIENCE).scan(pattern(keys))
 
 
 class Keys(Listing):
     name = "KEYS"
 
     def names(self, node: Node, keys: list[Key]) -> set[str]:
-        return Resp(node, PATIENCE).keys(f"{PREFIX}*")
+        return Resp(node, PATIENCE).keys(pattern(keys))
 
 
 class Backup(Listing):

@@ -1,7 +1,9 @@
 """One cluster in one state goes through one event, with all changes and all observers. runner.py gives it its namespaces."""
 
 import itertools
+import os
 import random
+import signal
 import subprocess
 import sys
 import threading
@@ -46,8 +48,8 @@ UNTOUCHED_PER_TYPE = 100
 CLIENTS_AT_ONCE = 4
 # Seconds.
 GIVE_UP = 2
-# Of the requests while the cluster is whole.
-LEAST_SUCCESS = 0.9
+# Of the requests while the cluster is whole, and of those to the other nodes in the first seconds without one.
+LEAST_SUCCESS, LEAST_SUCCESS_BESIDE = 0.9, 0.5
 
 
 class Pair:
@@ -254,8 +256,10 @@ class Pair:
             return [error for call in calls for error in call.errors if not any(it in str(error).lower() for it in expected)]
 
         calm = self.calls["before"] + self.calls["after"]
-        if len(errors := faults(calm)) > (1 - LEAST_SUCCESS) * sum(len(call.targets) for call in calm):
-            self.judge.complain("clients", f"{len(errors)} requests to a whole cluster have failed, as with {errors[len(errors) // 2]!r}")
+        beside = [it for it in self.calls["during"] if self.has(Trait.OUTLASTS) and it.node is not self.cluster.subject]
+        for whom, calls, least in ("a whole cluster", calm, LEAST_SUCCESS), ("the other nodes", beside, LEAST_SUCCESS_BESIDE):
+            if len(errors := faults(calls)) > (1 - least) * sum(len(call.targets) for call in calls):
+                self.judge.complain("clients", f"{len(errors)} requests to {whom} have failed, as with {errors[len(errors) // 2]!r}")
         for change in self.changes:
             if len(errors := faults([it for calls in self.calls.values() for it in calls if it.change is change])) == sum(PHASES.values()):
                 self.judge.complain("clients", f"{change.name} has never succeeded: {errors[0]!r}")
@@ -326,4 +330,7 @@ def main(state_name: str, event_name: str, seed: str, folder: str) -> int:
 
 
 if __name__ == "__main__":
+    # The first process of a namespace ignores signals without a handler. Its end ends the nodes.
+    for number in signal.SIGINT, signal.SIGTERM:
+        signal.signal(number, lambda *_: os._exit(1))
     sys.exit(main(*sys.argv[1:]))

@@ -14,18 +14,19 @@ from pathlib import Path
 
 from events import EVENTS
 from lib.harness.nodes import TARGET
-from states import STATES
+from states import STATES, Evicts
 
 HERE = Path(__file__).resolve().parent
 # Seconds. A pair takes about one minute.
 LONGEST = 900
-QUICK_PAIRS = 6
 
 
 def some_pairs(seed: int) -> list[str]:
-    """No state and no event comes twice."""
+    """One pair with eviction and one without, because unoptimized nodes take ten times the processor time."""
     chance = random.Random(seed)
-    return ["/".join(it) for it in zip(chance.sample(list(STATES), QUICK_PAIRS), chance.sample(list(EVENTS), QUICK_PAIRS), strict=True)]
+    evicting = [name for name, state in STATES.items() if state.evicts is not Evicts.NOTHING]
+    states = chance.choice(evicting), chance.choice([name for name in STATES if name not in evicting])
+    return [f"{state}/{event}" for state, event in zip(states, chance.sample(list(EVENTS), 2), strict=True)]
 
 
 def previous_release() -> str:
@@ -57,7 +58,7 @@ def main() -> int:
     lists = f"States: {', '.join(STATES)}. Events: {', '.join(EVENTS)}."
     parser = argparse.ArgumentParser(prog="run.sh", epilog=lists)
     parser.add_argument("patterns", nargs="*", metavar="STATE/EVENT", help="may have wildcards")
-    parser.add_argument("--quick", action="store_true", help=f"run {QUICK_PAIRS} pairs")
+    parser.add_argument("--quick", action="store_true", help="run two pairs")
     parser.add_argument("--seed", type=int, default=1, help="chooses those pairs, the keys, and the order and nodes of changes")
     parser.add_argument("--jobs", type=int, help="pairs at once; they mostly wait")
     parser.add_argument("--logs", type=Path, default=TARGET / "crossed", help="where failed pairs leave their logs")
@@ -70,7 +71,7 @@ def main() -> int:
     if any(STATES[pair.split("/")[0]].old_nodes for pair in pairs):
         os.environ["SHOAL_PREVIOUS"] = previous_release()
     began = time.monotonic()
-    with ThreadPoolExecutor(options.jobs or (3 if options.quick else 5 * len(os.sched_getaffinity(0)))) as pool:
+    with ThreadPoolExecutor(options.jobs or 4 * len(os.sched_getaffinity(0))) as pool:
         verdicts = list(pool.map(lambda pair: is_clean(pair, options.seed, options.logs.resolve()), pairs))
     print(
         f"{sum(verdicts)} of {len(pairs)} pairs are clean: {time.monotonic() - began:.0f} s, {sum(os.times()[:4]):.0f} s of processor time"
