@@ -8,7 +8,8 @@
 //! that still holds a core for long. Busy connections take `turns`.
 
 mod budget;
-pub(crate) mod freezes;
+pub(crate) mod pauses;
+pub(crate) mod permits;
 mod slices;
 mod turns;
 mod watchdog;
@@ -38,7 +39,7 @@ pub(crate) struct Cores {
     slices: Arc<Slices>,
     turns: Arc<Turns>,
     watchdog: Arc<Watchdog>,
-    pub(crate) freezes: Arc<freezes::Freezes>,
+    pub(crate) pauses: Arc<pauses::Pauses>,
 }
 
 impl Cores {
@@ -64,7 +65,7 @@ impl Cores {
             slices: slices.into(),
             turns: Arc::default(),
             watchdog: Arc::default(),
-            freezes: freezes::Freezes::new(),
+            pauses: Arc::default(),
         }
     }
 

@@ -443,8 +443,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The default of `read_patience`.
 pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(50);
-/// After a pause of this length, the other nodes send the clients of this one elsewhere.
-pub(crate) const FREEZE: Duration = Duration::from_millis(1_700);
+/// After a silence of this length, the other nodes send the clients of a node elsewhere.
+pub(crate) const DOWN_AFTER: Duration = Duration::from_millis(1_700);
 
 /// A node's hedges and repairs may be a tenth of its requests and so many more: enough to ask elsewhere for everything that
 /// was in flight to one peer when that falls silent.

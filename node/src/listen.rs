@@ -15,7 +15,7 @@ mod unproven;
 
 #[cfg(not(madsim))]
 use crate::frontend::{
-    grpc::{budgeted::Budgeted, interceptor},
+    grpc::{budgeted::Budgeted, interceptor, permitted::Permits},
     http,
     memcached::{self, MemcachedFrontend},
     standard,
@@ -23,10 +23,7 @@ use crate::frontend::{
 use crate::{
     admin::ClusterInfo,
     config::{FailoverConfig, ListenAddresses},
-    cores::{
-        Core, Cores,
-        freezes::{Freezes, Thaw},
-    },
+    cores::{Core, Cores, pauses::Pauses},
     frontend::{
         Authorizer, Dispatcher,
         grpc::{CommandService, GrpcFrontend},
@@ -40,7 +37,7 @@ use crate::{
     tls::Tls,
 };
 use accept::{Accepted, Adopter, Branch, Direct, accept};
-use futures::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, admin::v1::config_server::ConfigServer,
@@ -222,7 +219,7 @@ impl Sockets {
                 .collect(),
         );
         let mut opening =
-            Opening { security, shutdown, cores: cores.each(), freezes: &cores.freezes, tasks: Vec::new() };
+            Opening { security, shutdown, cores: cores.each(), pauses: &cores.pauses, tasks: Vec::new() };
         #[cfg(not(madsim))]
         let live = resp.live().clone();
         #[cfg(not(madsim))]
@@ -240,13 +237,13 @@ impl Sockets {
         let standalone = self.standalone.map(|listener| (listener, Mode::Standalone));
         for (listener, mode) in [(self.resp, Mode::Cluster)].into_iter().chain(standalone) {
             opening.open(SecuredFrontend::Resp, listener, adopter, |incoming| {
-                let (resp, freezes) = (resp.clone(), cores.freezes.clone());
+                let resp = resp.clone();
                 serve_each(
                     cores.clone(),
                     "resp",
                     incoming,
                     shutdown.clone(),
-                    move |(stream, peer), closing| {
+                    move |(stream, peer, permit), closing| {
                         #[cfg(not(madsim))]
                         let socket = stream.socket().stream();
                         #[cfg(madsim)]
@@ -256,9 +253,7 @@ impl Sockets {
                         let local =
                             socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
                         let ends = Ends { peer: peer.to_string(), local };
-                        freezes
-                            .guard(serve_in(mode, stream, ends, resp.clone(), closing))
-                            .map(|it| it.unwrap_or(Ok(())))
+                        serve_in(mode, stream, ends, permit, resp.clone(), closing)
                     },
                 )
             });
@@ -275,7 +270,7 @@ impl Sockets {
                     "sentinel",
                     incoming,
                     shutdown.clone(),
-                    move |(stream, peer), closing| {
+                    move |(stream, peer, _), closing| {
                         #[cfg(not(madsim))]
                         keep_alive(stream.socket(), live.tcp_keepalive());
                         sentinel.clone().serve(stream, peer.to_string(), closing)
@@ -324,20 +319,31 @@ impl Sockets {
         let region = RegionServer::new(region).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
         #[cfg(not(madsim))]
         {
-            let (known, budget) = (interceptor(gate), grpc.budget());
+            let (known, budget, permits) = (interceptor(gate), grpc.budget(), Permits::default());
             let router = server
-                .add_service(InterceptedService::new(Budgeted(kv, budget.clone()), known.clone()))
-                .add_service(InterceptedService::new(Budgeted(atomic, budget.clone()), known.clone()))
-                .add_service(InterceptedService::new(Budgeted(leases, budget.clone()), known.clone()))
-                .add_service(InterceptedService::new(Budgeted(collections, budget.clone()), known.clone()))
-                .add_service(InterceptedService::new(Budgeted(commands, budget.clone()), known.clone()))
-                .add_service(InterceptedService::new(admin, known.clone()))
-                .add_service(InterceptedService::new(config, known.clone()))
-                .add_service(InterceptedService::new(databases, known.clone()))
-                .add_service(InterceptedService::new(tiers, known.clone()))
-                .add_service(InterceptedService::new(recovery, known.clone()))
-                .add_service(InterceptedService::new(members, known.clone()))
-                .add_service(InterceptedService::new(diagnostics, known.clone()))
+                .add_service(
+                    permits.guard(InterceptedService::new(Budgeted(kv, budget.clone()), known.clone())),
+                )
+                .add_service(
+                    permits.guard(InterceptedService::new(Budgeted(atomic, budget.clone()), known.clone())),
+                )
+                .add_service(
+                    permits.guard(InterceptedService::new(Budgeted(leases, budget.clone()), known.clone())),
+                )
+                .add_service(
+                    permits
+                        .guard(InterceptedService::new(Budgeted(collections, budget.clone()), known.clone())),
+                )
+                .add_service(
+                    permits.guard(InterceptedService::new(Budgeted(commands, budget.clone()), known.clone())),
+                )
+                .add_service(permits.guard(InterceptedService::new(admin, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(config, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(databases, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(tiers, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(recovery, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(members, known.clone())))
+                .add_service(permits.guard(InterceptedService::new(diagnostics, known.clone())))
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
@@ -346,22 +352,23 @@ impl Sockets {
             let waiting = limits::GRPC_CLIENTS.div_ceil(opening.cores.len());
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let live = live.clone();
-                let incoming = incoming.map(move |(stream, _)| {
+                let incoming = incoming.map(move |(stream, _, permit)| {
                     keep_alive(stream.socket(), live.tcp_keepalive());
-                    stream
+                    (stream, permit)
                 });
                 let (incoming, connections) = (frames::prefaced(incoming, waiting), grpc_connections.clone());
-                let (peers, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
+                let (tasks, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
                 let incoming =
-                    frames::divert(incoming, connections, framed.clone(), peers.clone(), cutoff.clone());
-                let serving =
-                    router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
-                cutoff.drain(shutdown.clone(), async move {
-                    if let Err(error) = serving.await {
-                        tracing::error!(%error, "gRPC listener failed");
-                    }
-                    peers.close();
-                    peers.wait().await;
+                    frames::divert(incoming, connections, framed.clone(), tasks.clone(), cutoff.clone());
+                let (router, permits, closing) = (router.clone(), permits.clone(), shutdown.clone());
+                cutoff.clone().drain(shutdown.clone(), async move {
+                    let serve = |(socket, permit)| {
+                        tasks.spawn(cutoff.serve(router.clone(), socket, permit, &permits, closing.clone()));
+                        std::future::ready(())
+                    };
+                    incoming.take_until(closing.cancelled()).for_each(serve).await;
+                    tasks.close();
+                    tasks.wait().await;
                 })
             });
             if let Some(listener) = self.memcached {
@@ -375,18 +382,16 @@ impl Sockets {
                     connections,
                 ));
                 opening.open(SecuredFrontend::Memcached, listener, batcher, |incoming| {
-                    let (frontend, live, freezes) = (frontend.clone(), live.clone(), cores.freezes.clone());
+                    let (frontend, live) = (frontend.clone(), live.clone());
                     serve_each(
                         cores.clone(),
                         "memcached",
                         incoming,
                         shutdown.clone(),
-                        move |(stream, peer), closing| {
+                        move |(stream, peer, permit), closing| {
                             keep_alive(stream.socket().stream(), live.tcp_keepalive());
                             let peer = peer.to_string().into();
-                            freezes
-                                .guard(memcached::serve_from(peer, stream, frontend.clone(), closing))
-                                .map(|it| it.unwrap_or(Ok(())))
+                            memcached::serve_from(peer, stream, permit, frontend.clone(), closing)
                         },
                     )
                 });
@@ -395,7 +400,8 @@ impl Sockets {
             let preview: Preview = Arc::new(move |inputs| http::prefetch(&rest.dispatcher, inputs));
             let batcher = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
             opening.open(SecuredFrontend::Http, self.http, batcher, |incoming| {
-                let incoming = incoming.map(|(stream, peer)| (stream, peer.to_string().into()));
+                let incoming =
+                    incoming.map(|(stream, peer, permit)| (stream, peer.to_string().into(), permit));
                 http::serve_on(
                     cores.clone(),
                     incoming,
@@ -429,8 +435,8 @@ impl Sockets {
             let address = self.grpc.local_addr().expect("a simulated listener knows its address");
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let framed = framed.clone();
-                serve_each(cores.clone(), "peer", incoming, shutdown.clone(), move |(stream, _), _| {
-                    framed.clone().serve_frames(stream).map(Ok)
+                serve_each(cores.clone(), "peer", incoming, shutdown.clone(), move |(stream, ..), _| {
+                    futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
                 })
             });
             let serving = router.serve_with_shutdown(address, shutdown.clone().cancelled_owned());
@@ -449,7 +455,7 @@ struct Opening<'a> {
     security: &'a Security,
     shutdown: &'a CancellationToken,
     cores: &'a [Core],
-    freezes: &'a Arc<Freezes>,
+    pauses: &'a Arc<Pauses>,
     /// They end after shutdown, when their connections have.
     tasks: Vec<JoinHandle<()>>,
 }
@@ -466,11 +472,7 @@ impl Opening<'_> {
         let mut branches = Vec::new();
         for core in self.cores {
             let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
-            let unfrozen = async |(connection, thaw): (_, Thaw)| (!thaw.has_come()).then_some(connection);
-            self.tasks.push(core.spawn(serve(Box::pin(futures::StreamExt::filter_map(
-                ReceiverStream::new(incoming),
-                unfrozen,
-            )))));
+            self.tasks.push(core.spawn(serve(Box::pin(ReceiverStream::new(incoming)))));
             branches.push(Branch { core: core.clone(), adopter: adopter(core), accepted });
         }
         let Security { tls, metrics } = self.security;
@@ -480,7 +482,7 @@ impl Opening<'_> {
             listener,
             branches,
             handshakes,
-            self.freezes.clone(),
+            self.pauses.clone(),
             self.shutdown.clone(),
         )));
     }
@@ -533,18 +535,25 @@ fn has_files_for(_: SecuredFrontend, _: &TcpStream) -> bool {
     true
 }
 
-/// Closes the connections that wait to be accepted. It asks the system, because the runtime may not have heard of them yet.
+/// Accepts all connections that wait. It asks the system, because the runtime may not have heard of them yet.
 #[cfg(not(madsim))]
-async fn close_backlog(listener: &TcpListener) {
+async fn take_backlog(listener: &TcpListener) -> Vec<io::Result<(TcpStream, SocketAddr)>> {
     let listener = socket2::SockRef::from(listener);
-    (0..=limits::BACKLOG).map_while(|_| listener.accept().ok()).for_each(drop);
+    let adopt = |(socket, peer): (socket2::Socket, socket2::SockAddr)| {
+        socket.set_nonblocking(true).ok()?;
+        let stream = TcpStream::from_std(socket.into()).ok()?;
+        // Without files, the rest would stay in the backlog and pass for new.
+        has_files_for(SecuredFrontend::Http, &stream).then_some(Ok((stream, peer.as_socket()?)))
+    };
+    (0..=limits::BACKLOG).map_while(|_| listener.accept().ok()).filter_map(adopt).collect()
 }
 
-/// A simulated accept takes a millisecond. One after the other, they would also close the connections that come after the freeze.
+/// A simulated accept takes a millisecond. One after the other, they would also take the connections that come after the freeze.
 #[cfg(madsim)]
-async fn close_backlog(listener: &TcpListener) {
-    let waiting = futures::future::join_all((0..=limits::BACKLOG).map(|_| listener.accept()));
-    drop(tokio::time::timeout(std::time::Duration::from_millis(2), waiting).await);
+async fn take_backlog(listener: &TcpListener) -> Vec<io::Result<(TcpStream, SocketAddr)>> {
+    let waiting: futures::stream::FuturesUnordered<_> =
+        (0..=limits::BACKLOG).map(|_| listener.accept()).collect();
+    waiting.take_until(tokio::time::sleep(std::time::Duration::from_millis(2))).collect().await
 }
 
 /// Has the operating system ask after a client that is silent for `time`, as often as Redis does.
@@ -583,8 +592,8 @@ async fn serve_each<S, F>(
             () = shutdown.cancelled() => break,
             accepted = incoming.next() => accepted,
         };
-        let Some((stream, peer)) = accepted else { break };
-        let served = serve((stream, peer), shutdown.clone().cancelled_owned());
+        let Some((stream, peer, permit)) = accepted else { break };
+        let served = serve((stream, peer, permit), shutdown.clone().cancelled_owned());
         connections.spawn(&cores, name, async move {
             if let Err(error) = served.await {
                 tracing::debug!(%peer, %error, "connection ended");

@@ -189,7 +189,6 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("lease_when_full", "does_not_outrun_full_owners", "have not stopped the leader"),
         ("wait_without_leader", "wait_vouches_only", "vouches for a lost edit"),
         ("run_abandoned_requests", "a_frozen_node_does_not_run", "abandoned request has run"),
-        ("same_start_after_freeze", "a_job_returns", "the job is lost"),
         // The owners disagree, or repair spreads the wrong list. The seed decides which judge objects.
         ("patch_any_base", "under_any_faults_no_edit", "panic: sim/tests/application/edits_at_one.rs"),
     ] {

@@ -12,7 +12,7 @@ use crate::{
     coordinator::{Coordinator, CoordinatorConfig, Hints},
     cores::Cores,
     doubts,
-    failover::Failover,
+    failover::{Failover, Probes},
     leadership::Leadership,
     limits,
     metrics::Metrics,
@@ -216,6 +216,10 @@ impl Core {
             Worker::new("doubts", doubts::run(replicas.clone(), shutdown.clone())),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
             Worker::new("pauses", coordinator.clone().watch_pauses(shutdown.clone())),
+            Worker::new(
+                "probes",
+                Probes::new(replicas.clone(), self.regions.is_some(), env).run(shutdown.clone()),
+            ),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
             Worker::new(
                 "pubsub",

@@ -137,7 +137,6 @@ pub struct Coordinator {
     gate: Arc<cross_slot::Gate>,
     lease_queues: lease::Queues,
     keeper: redelivery::Keeper,
-    pauses: hiccups::Pauses,
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need.
     budget: budget::SharedBudget,
@@ -202,7 +201,6 @@ impl Coordinator {
             leader,
             lease_queues: lease::Queues::default(),
             keeper: redelivery::Keeper::default(),
-            pauses: hiccups::Pauses::default(),
             bus,
             budget,
             operations,

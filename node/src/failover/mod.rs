@@ -6,15 +6,21 @@
 //! whether the member takes clients, and where. Silence is counted in heartbeats, so a node's own pause counts against nobody.
 //!
 //! **Cost:** ten calls a second to every member. Other nodes send none, and go by their view of the cluster.
+//!
+//! Every node also runs [`Probes`], to learn when its own clients may have gone elsewhere.
 
 mod followers;
+mod gap;
+mod probes;
 mod roster;
 
 pub(crate) use followers::Followers;
+pub(crate) use probes::Probes;
 pub(crate) use roster::{Reach, Roster, Target};
 
 use crate::{
     config::{Endpoint, FailoverConfig},
+    limits,
     replica::Peers,
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
@@ -41,8 +47,7 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a member has to answer one.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Clients leave a member that has not answered so many. A pause of 1.5 s moves nobody.
-const SILENT: u32 = 17;
-pub(crate) const DOWN_AFTER: Duration = HEARTBEAT.saturating_mul(SILENT);
+const SILENT: u32 = (limits::DOWN_AFTER.as_millis() / HEARTBEAT.as_millis()) as u32;
 /// A member counts as out of reach one heartbeat later: when a node closes its clients, the others already name another.
 const UNREACHED: u32 = SILENT + 1;
 /// How many replaced rosters are remembered, and for how long. Lettuce pauses for up to 30 s before it reconnects.

@@ -8,12 +8,18 @@ use std::{
     mem::MaybeUninit,
     pin::Pin,
     task::{Poll, ready},
+    time::Duration,
 };
-use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, ReadBuf},
+    time::timeout,
+};
 
 /// How much a buffer grows at once, so that a large value is hardly copied. A length alone allocates nothing: the client has to send
 /// the bytes.
 const GROWTH: usize = 64;
+/// A client that is silent for so long has nothing more on its way.
+const QUIET: Duration = Duration::from_millis(250);
 
 /// Reads what has come. An empty buffer is given room only once there is something to put there. `missing` bytes
 /// are announced.
@@ -37,6 +43,14 @@ pub(super) async fn receive(
         Poll::Ready(Ok(read.filled().len()))
     })
     .await
+}
+
+/// Drops what the client still sends. To close a socket with unread input would reset it, and destroy the replies that have not left.
+pub(super) async fn linger(reader: &mut (impl AsyncRead + Unpin)) {
+    let discard =
+        async { while let Ok(Ok(1..)) = timeout(QUIET, receive(reader, &mut BytesMut::new(), 0)).await {} };
+    // Boxed, so that open connections hold no room for its timers.
+    let _ = Box::pin(timeout(limits::DRAIN, discard)).await;
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
 //! One way into the node for all frontends: a connection is accepted, moves to a core, shakes hands where the frontend has TLS, and
 //! is handed on.
 
-use super::{Core, close_backlog, handshakes::Handshakes, has_files_for};
+use super::{Core, handshakes::Handshakes, has_files_for, take_backlog};
 use crate::{
-    cores::freezes::{Freezes, Thaw},
+    cores::{pauses::Pauses, permits::Permit},
     limits,
     metrics::SecuredFrontend,
     tls::Stream,
 };
 
 use shoal_membership::LogGate;
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
@@ -18,8 +18,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A connection that its frontend may serve, and whose it is.
-pub(super) type Accepted<S> = (Stream<S>, SocketAddr);
+/// A connection that its frontend may serve, whose it is, and its permit.
+pub(super) type Accepted<S> = (Stream<S>, SocketAddr, Permit);
 
 /// Makes the sockets of one frontend on one core.
 pub(super) trait Adopter: Send + 'static {
@@ -44,16 +44,16 @@ pub(super) struct Direct {
 pub(super) struct Branch<A: Adopter> {
     pub(super) core: Core,
     pub(super) adopter: A,
-    pub(super) accepted: mpsc::Sender<(Accepted<A::Socket>, Thaw)>,
+    pub(super) accepted: mpsc::Sender<Accepted<A::Socket>>,
 }
 
-/// The way of one connection to its frontend, on which a freeze may overtake it.
-pub(super) struct Handover<S>(mpsc::Sender<(Accepted<S>, Thaw)>, Thaw);
+/// The way of one connection to its frontend.
+pub(super) struct Handover<S>(mpsc::Sender<Accepted<S>>, Permit);
 
 impl<S> Handover<S> {
     /// Drops the connection if its frontend is closed.
-    pub(super) async fn send(self, connection: Accepted<S>) {
-        let _ = self.0.send((connection, self.1)).await;
+    pub(super) async fn send(self, (stream, peer): (Stream<S>, SocketAddr)) {
+        let _ = self.0.send((stream, peer, self.1)).await;
     }
 }
 
@@ -80,21 +80,28 @@ pub(super) async fn accept<A: Adopter>(
     listener: TcpListener,
     mut branches: Vec<Branch<A>>,
     mut handshakes: Option<Handshakes>,
-    freezes: Arc<Freezes>,
+    pauses: Arc<Pauses>,
     closing: CancellationToken,
 ) {
-    let (mut complaints, mut thaw) = (LogGate::new(limits::LOGGED_AGAIN), freezes.next_thaw());
+    let (mut complaints, mut freezes) = (LogGate::new(limits::LOGGED_AGAIN), pauses.freezes());
+    // Each with the earliest time at which it may have been opened.
+    let mut taken = VecDeque::new();
     loop {
-        let connection = tokio::select! {
-            biased;
-            () = closing.cancelled() => return,
-            () = branches[0].accepted.closed() => return,
-            () = &mut thaw => {
-                thaw = freezes.next_thaw();
-                close_backlog(&listener).await;
-                continue;
+        let Some((connection, opened)) = taken.pop_front() else {
+            let first = tokio::select! {
+                biased;
+                () = closing.cancelled() => return,
+                () = branches[0].accepted.closed() => return,
+                Ok(()) = freezes.changed() => None,
+                connection = listener.accept() => Some(connection),
+            };
+            let (mut opened, mut backlog) = (pauses.look(), Vec::new());
+            if first.is_none() || freezes.has_changed().unwrap_or(false) {
+                opened = freezes.borrow_and_update().start;
+                backlog = take_backlog(&listener).await;
             }
-            connection = listener.accept() => connection,
+            taken.extend(first.into_iter().chain(backlog).map(|connection| (connection, opened)));
+            continue;
         };
         let (stream, peer) = match connection {
             Ok(connection) => connection,
@@ -128,7 +135,7 @@ pub(super) async fn accept<A: Adopter>(
                 continue;
             }
         };
-        let handover = Handover(accepted.clone(), thaw.clone());
+        let handover = Handover(accepted.clone(), Permit::new(pauses.clone(), opened));
         match &mut handshakes {
             Some(handshakes) => handshakes.begin(core, stream, peer, handover),
             None => handover.send((Stream::Plain(stream), peer)).await,

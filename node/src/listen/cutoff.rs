@@ -1,29 +1,69 @@
-//! Ends the connections of the gRPC port that outlast a stop or a freeze. The library owns their tasks, so their sockets have to fail.
+//! Ends the connections of the gRPC port that outlast a stop or their permit. The library owns their tasks, so their sockets have to fail.
 
-use crate::{cores::freezes::Thaw, limits};
+use crate::{
+    cores::permits::Permit,
+    frontend::grpc::permitted::{Listed, Permits},
+    limits,
+};
+use futures::{StreamExt as _, stream};
+use shoal_peer::Socket;
 use std::{
     io::{self, IoSlice},
     pin::{Pin, pin},
     task::{Context, Poll},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
-use tonic::transport::server::Connected;
+use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
+use tonic::transport::server::{Connected, Router, TcpConnectInfo};
 
 /// The end of the connections of one core.
 #[derive(Clone, Default)]
 pub(super) struct Cutoff(CancellationToken);
 
-/// A socket that fails after its cutoff, where it would wait. After a freeze it yields nothing more.
-pub(super) struct Severable<S> {
+/// A socket that fails after its cutoff, where it would wait.
+struct Severable<S> {
+    _listed: Listed,
     socket: S,
     cutoff: Pin<Box<WaitForCancellationFutureOwned>>,
-    thaw: Thaw,
+    /// Tells its server that it has ended.
+    _open: DropGuard,
 }
 
 impl Cutoff {
-    pub(super) fn socket<S>(&self, socket: S, thaw: Thaw) -> Severable<S> {
-        Severable { socket, thaw, cutoff: Box::pin(self.0.clone().cancelled_owned()) }
+    /// Serves one connection. Each gets a server of its own, because the library sends `GOAWAY` only when a server stops.
+    pub(super) fn serve<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
+        &self,
+        router: Router,
+        socket: S,
+        permit: Permit,
+        permits: &Permits,
+        closing: CancellationToken,
+    ) -> impl Future<Output = ()> + Send + use<S> {
+        let (cutoff, ending) = (self.0.child_token(), closing.child_token());
+        let socket = Severable {
+            _listed: permits.list(&socket.connect_info(), permit.clone()),
+            socket,
+            cutoff: Box::pin(cutoff.clone().cancelled_owned()),
+            _open: ending.clone().drop_guard(),
+        };
+        let incoming = stream::iter([io::Result::Ok(socket)]).chain(stream::pending());
+        async move {
+            let revoked = async {
+                permit.revoked().await;
+                ending.cancel();
+                tokio::time::sleep(limits::DRAIN).await;
+                cutoff.cancel();
+            };
+            tokio::select! {
+                biased;
+                served = router.serve_with_incoming_shutdown(incoming, ending.cancelled()) => {
+                    if let Err(error) = served {
+                        tracing::error!(%error, "a gRPC connection cannot be served");
+                    }
+                }
+                () = revoked => {}
+            }
+        }
     }
 
     pub(super) fn task<F: Future>(&self, task: F) -> impl Future<Output = Option<F::Output>> + use<F> {
@@ -54,9 +94,6 @@ impl<S: Unpin> Severable<S> {
         call: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         match call(Pin::new(&mut self.socket), context) {
-            _ if Pin::new(&mut self.thaw).poll(context).is_ready() => {
-                Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
-            }
             Poll::Pending => {
                 self.cutoff.as_mut().poll(context).map(|()| Err(io::ErrorKind::ConnectionAborted.into()))
             }

@@ -3,9 +3,9 @@
 //! A connection gets a place only after its preface, and a peer always gets one. So neither silent connections nor clients can keep
 //! a member out.
 
-use super::cutoff::{Cutoff, Severable};
+use super::cutoff::Cutoff;
 use crate::{
-    cores::Cores,
+    cores::{Cores, permits::Permit},
     frontend::{grpc::GrpcFrontend, places::Placed},
     limits,
     lobby::{Lobby, Ticket},
@@ -28,23 +28,27 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Yields each connection with its preface. Of those that still owe it, `waiting` stay open at most.
 pub(super) fn prefaced<S: AsyncRead + Unpin>(
-    incoming: impl Stream<Item = S>,
+    incoming: impl Stream<Item = (S, Permit)>,
     waiting: usize,
-) -> impl Stream<Item = (S, Bytes)> {
+) -> impl Stream<Item = (S, Permit, Bytes)> {
     let mut lobby = Lobby::new(waiting);
     incoming
-        .map(move |socket| await_preface(socket, lobby.enter()))
+        .map(move |(socket, permit)| await_preface(socket, permit, lobby.enter()))
         .buffer_unordered(waiting + 1)
         .filter_map(ready)
 }
 
-async fn await_preface<S: AsyncRead + Unpin>(mut socket: S, dismissed: Ticket) -> Option<(S, Bytes)> {
+async fn await_preface<S: AsyncRead + Unpin>(
+    mut socket: S,
+    permit: Permit,
+    dismissed: Ticket,
+) -> Option<(S, Permit, Bytes)> {
     let preface = tokio::select! {
         biased;
         read = timeout(limits::UNPROVEN_PATIENCE, read_preface(&mut socket)) => read.ok()?.ok()?,
         _ = dismissed => return None,
     };
-    Some((socket, preface))
+    Some((socket, permit, preface))
 }
 
 /// Reads until it has one of the prefaces, or something else, which is refused later.
@@ -73,18 +77,18 @@ pub(super) struct Framed {
 
 /// Serves the connections that speak frames, each in one of `tasks`. Returns the others that find a place.
 pub(super) fn divert<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
-    incoming: impl Stream<Item = (S, Bytes)>,
+    incoming: impl Stream<Item = (S, Permit, Bytes)>,
     connections: Arc<Connections>,
     Framed { replica, grpc, pipelines, cores }: Framed,
     tasks: TaskTracker,
     cutoff: Cutoff,
-) -> impl Stream<Item = io::Result<Severable<Placed<S>>>> {
-    incoming.filter_map(move |(socket, preface)| {
+) -> impl Stream<Item = (Placed<S>, Permit)> {
+    incoming.filter_map(move |(socket, permit, preface)| {
         if preface.starts_with(CLIENT_PREFACE) {
             if let Some(place) = pipelines.admit(limits::GRPC_CLIENTS) {
                 let peer = socket.connect_info().remote_addr().map(|it| it.to_string()).unwrap_or_default();
                 let placed = Placed::new(socket, place).replaying(preface).writing_at_once();
-                let served = cores.freezes.guard(grpc.clone().serve_frames(placed, peer));
+                let served = grpc.clone().serve_frames(placed, peer, permit);
                 tasks.spawn(cutoff.task(cores.watch("grpc", served)));
             }
             return ready(None);
@@ -98,7 +102,7 @@ pub(super) fn divert<S: Socket + Connected<ConnectInfo = TcpConnectInfo>>(
                 tasks.spawn(cutoff.task(cores.watch("peer", serving)));
                 None
             }
-            placed => placed.map(|placed| Ok(cutoff.socket(placed, cores.freezes.next_thaw()))),
+            placed => placed.map(|placed| (placed, permit)),
         })
     })
 }

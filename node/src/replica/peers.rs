@@ -209,6 +209,12 @@ impl Peers {
         self.peers.read().get(target).is_some_and(|peer| peer.links.is_up())
     }
 
+    /// Whether the stream that carries calls to `target` stands, and has not been silent for `time`.
+    pub(crate) fn answers(&self, target: &NodeId, time: Duration) -> bool {
+        let link = self.link_for(target, 0);
+        link.is_up() && link.silence(tokio::time::Instant::now()) < time
+    }
+
     /// The streams that stand.
     #[must_use]
     pub fn links(&self) -> Vec<PeerLink> {

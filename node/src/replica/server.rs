@@ -307,8 +307,8 @@ impl Handler for Parts {
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
-            AnnounceStop, CloseUndoLog, ConfirmWrites, ConfirmWritesSince, Dial, GetEntries, GetStartId,
-            HandOverPopular, KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
+            AnnounceStop, CloseUndoLog, ConfirmWrites, ConfirmWritesSince, Dial, GetEntries, GetPauses,
+            GetStartId, HandOverPopular, KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
@@ -331,6 +331,7 @@ impl Handler for Parts {
                 coordinator.note_stop(peer);
                 Some(Reply::AnnounceStop(()))
             }
+            (GetPauses(_), _) => Some(Reply::GetPauses(self.peers.cores.pauses.recent())),
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
             (GetEntries(call), _) => {
                 let page = walks::get_entries(self.local.clone(), peer.clone(), call.walk);

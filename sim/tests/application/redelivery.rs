@@ -9,7 +9,8 @@ use tokio::time::sleep;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Some pauses are long enough to close the connection, and too short for the keeper to take the node for dead.
+/// Some pauses are long enough to close the connection, and too short for the keeper to take the node for dead. The job
+/// must then reach its client, or stay in the list.
 #[test]
 fn a_job_returns_if_its_node_pauses_during_the_pop() {
     Simulation::with_nodes(4).run(async |cluster| {

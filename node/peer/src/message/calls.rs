@@ -118,7 +118,7 @@ calls! {
     8 ConfirmWrites -> Vec<NodeId>;
     /// Has the node undo an attempt of `client` at a blocking pop if the caller dies. The reply says whether it has room.
     9 KeepPop { client: u64, number: OperationNumber, program: Arc<Program> } -> bool;
-    /// The number that tells the node's present start from others. A freeze changes it too.
+    /// The number that tells the node's present start from others.
     10 GetStartId -> u64;
 
     /// How many subscriptions a message on `channel` would reach.
@@ -153,6 +153,8 @@ calls! {
     25 Invalidate { keys: Option<Vec<Bytes>> } -> ();
     /// Tells how many subscribers some names have at the caller. Call 0 begins anew, and the reply is false after a gap.
     26 SetSubscribers { number: u64, counts: Vec<((Subscription, Bytes), u64)> } -> bool;
+    /// How many milliseconds ago each of the node's last pauses began and ended.
+    39 GetPauses -> Vec<(u64, u64)>;
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;

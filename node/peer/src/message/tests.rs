@@ -120,6 +120,7 @@ fn samples() -> Vec<(Request, Reply)> {
             Refetch { clock: Tag::FIRST, keys: vec![((Vnode(1), 2), 3)] }.into(),
             Reply::Refetch(vec![None, Some(refetched)]),
         ),
+        (GetPauses.into(), Reply::GetPauses(vec![(2_000, 5)])),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

@@ -1,9 +1,6 @@
 //! Numbers the atomic operations of this coordinator.
 
-use crate::{
-    coordinator::{Coordinator, CoordinatorError},
-    mutant,
-};
+use crate::coordinator::{Coordinator, CoordinatorError};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{OperationNumber, UnixMillis, WriterId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -14,8 +11,6 @@ pub(in crate::coordinator) struct Numbering<'a> {
     view: &'a ClusterView,
     now: UnixMillis,
     /// A tag is unique within one start of a node. This hash of its name and generation tells starts apart.
-    ///
-    /// A freeze counts as a new start. It drops the replies to clients as a death does, so keepers must undo their pops.
     start: u64,
     /// The lower half of the last id, and its time.
     last: Option<(u64, UnixMillis)>,
@@ -28,12 +23,7 @@ impl Coordinator {
         now: UnixMillis,
     ) -> Numbering<'a> {
         let generation = view.nodes().get(view.me()).map_or(0, |me| me.generation);
-        let freezes = if mutant::active("same_start_after_freeze") {
-            0
-        } else {
-            self.replicas.peers.cores.freezes.count()
-        };
-        let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation).wrapping_add(freezes);
+        let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation);
         Numbering { coordinator: self, view, now, start, last: None }
     }
 }

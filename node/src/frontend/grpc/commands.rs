@@ -66,6 +66,7 @@ impl CommandService {
             keyspace,
             options,
             number: number.filter(|_| table::find(&sent.arguments).is_some_and(table::Command::may_write)),
+            permit: request.extensions().get().cloned().unwrap_or_default(),
             arguments: arguments(request.into_inner())?,
             left: CancellationToken::new(),
             closing: self.grpc.closing.clone(),

@@ -2,9 +2,10 @@
 
 use super::{
     GrpcFrontend,
+    permitted::admitted,
     pipeline::{self, Outlet},
 };
-use crate::{auth::Scope, coordinator::Room, limits};
+use crate::{auth::Scope, coordinator::Room, cores::permits::Permit, limits};
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt as _, TryStreamExt as _};
 use prost::Message as _;
@@ -36,6 +37,7 @@ impl GrpcFrontend {
         self,
         socket: impl AsyncRead + AsyncWrite + Send,
         peer: String,
+        permit: Permit,
     ) -> io::Result<()> {
         let (reader, mut writer) = tokio::io::split(socket);
         let mut reader = FramedRead::new(reader, FrameDecoder::new(limits::UNPROVEN_ARGUMENT_BYTES));
@@ -57,7 +59,7 @@ impl GrpcFrontend {
             is_sending: false,
             stalled_at: None,
         };
-        let requests = (&mut reader).map_err(Status::from);
+        let requests = Box::pin(admitted((&mut reader).map_err(Status::from), permit));
         let dispatcher = self.dispatcher.for_caller(peer.into(), caller.name(), b"shoal-client");
         pipeline::run(requests, replies, self.closing.clone(), self.worker(dispatcher, caller, true)).await;
         // To close with unread requests would reset the connection, and the client could lose the last answers.

@@ -23,6 +23,8 @@ pub(crate) mod fuzzing;
 mod keyspace;
 mod leases;
 mod members;
+#[cfg(not(madsim))]
+pub(crate) mod permitted;
 mod pipeline;
 mod recovery;
 mod session;

@@ -4,7 +4,11 @@ mod leftover;
 
 use super::guard::Address;
 use crate::{
-    cores::Cores,
+    cores::{
+        Cores,
+        permits::{Permit, Validity},
+    },
+    frontend::rare::rare,
     limits,
     lobby::{Lobby, Ticket},
     metrics::{Connections, Ending},
@@ -19,7 +23,7 @@ use std::{
     error::Error as _,
     future::poll_fn,
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -65,14 +69,20 @@ pub async fn serve<S: Connection>(
     connections: Arc<Connections>,
     closing: CancellationToken,
 ) {
-    serve_on(Cores::here(), incoming.map(|stream| (stream, Arc::default())), router, connections, closing)
-        .await;
+    serve_on(
+        Cores::here(),
+        incoming.map(|stream| (stream, Arc::default(), Permit::default())),
+        router,
+        connections,
+        closing,
+    )
+    .await;
 }
 
 /// [`serve`] on one of the `cores` of a node, for connections with their clients' addresses.
 pub(crate) async fn serve_on<S: Connection>(
     cores: Cores,
-    incoming: impl Stream<Item = (S, Arc<str>)> + Unpin,
+    incoming: impl Stream<Item = (S, Arc<str>, Permit)> + Unpin,
     router: Router,
     connections: Arc<Connections>,
     closing: CancellationToken,
@@ -88,7 +98,7 @@ pub(crate) async fn serve_on<S: Connection>(
 async fn serve_with<S: Connection>(
     grants: Grants,
     cores: Cores,
-    mut incoming: impl Stream<Item = (S, Arc<str>)> + Unpin,
+    mut incoming: impl Stream<Item = (S, Arc<str>, Permit)> + Unpin,
     router: Router,
     connections: Arc<Connections>,
     closing: CancellationToken,
@@ -100,7 +110,7 @@ async fn serve_with<S: Connection>(
             () = closing.cancelled() => break,
             accepted = incoming.next() => accepted,
         };
-        let Some((stream, address)) = accepted else { break };
+        let Some((stream, address, permit)) = accepted else { break };
         // Otherwise silent connections could fail the health checks, and have the node restarted.
         let replaces = connections.open() >= grants.clients as u64 && silent.dismiss_oldest();
         let Some(place) = connections.admit(if replaces { usize::MAX } else { grants.clients }) else {
@@ -109,10 +119,9 @@ async fn serve_with<S: Connection>(
         };
         let (router, closing, ticket) = (router.clone(), closing.clone(), silent.enter());
         let stopping = closing.clone();
-        let served =
-            cores.freezes.guard(serve_one(grants, stream, Address(address), ticket, router, closing));
+        let served = Box::pin(serve_one(grants, stream, Address(address), permit, ticket, router, closing));
         tasks.spawn(&cores, "http", async move {
-            let (mut place, ended) = (place, served.await.unwrap_or(Ok(Ending::Shutdown)));
+            let (mut place, ended) = (place, served.await);
             place.ending = match &ended {
                 Err(error) => ending(error),
                 Ok(_) if stopping.is_cancelled() => Ending::Shutdown,
@@ -132,6 +141,7 @@ async fn serve_one(
     grants: Grants,
     stream: impl Connection,
     address: Address,
+    permit: Permit,
     ticket: Ticket,
     router: Router,
     closing: CancellationToken,
@@ -148,8 +158,10 @@ async fn serve_one(
     let service = service_fn(|mut request: hyper::Request<_>| {
         request.extensions_mut().insert(address.clone());
         has_asked.store(true, Ordering::Relaxed);
-        let (router, is_cut_off) = (router.clone(), is_cut_off.clone());
-        Box::pin(async move { Ok::<_, Infallible>(leftover::answer(router, request, &is_cut_off).await) })
+        let (router, permit, is_cut_off) = (router.clone(), permit.clone(), is_cut_off.clone());
+        Box::pin(
+            async move { Ok::<_, Infallible>(leftover::answer(router, request, permit, &is_cut_off).await) },
+        )
     });
     let mut serving = server.serve_connection(TokioIo::new(Box::pin(stream)), service);
     let unless_dismissed = poll_fn(|cx| {
@@ -160,21 +172,23 @@ async fn serve_one(
         ticket.take_if(|_| has_asked.load(Ordering::Relaxed));
         served.map(Some)
     });
+    let ending = pin!(closing.run_until_cancelled(permit.revoked()));
     let result = tokio::select! {
         biased;
         result = unless_dismissed => match result {
             Some(result) => result,
             None => return Ok(Ending::SlowRequest),
         },
-        () = closing.cancelled() => {
+        _ = rare(ending) => {
             Pin::new(&mut serving).graceful_shutdown();
             poll_fn(|cx| serving.poll_without_shutdown(cx)).await
         }
     };
     drop(ticket);
-    let result = result.map(|()| Ending::Left);
+    let is_revoked = permit.validity() == Validity::Revoked;
+    let result = result.map(|()| if is_revoked { Ending::Killed } else { Ending::Left });
     let goes_on_sending = match &result {
-        Ok(_) => is_cut_off.load(Ordering::Relaxed),
+        Ok(_) => is_revoked || is_cut_off.load(Ordering::Relaxed),
         // Told by the library what is wrong with its head.
         Err(error) if error.is_parse() || error.is_parse_too_large() => true,
         Err(_) => return result,
@@ -236,7 +250,8 @@ mod tests {
         async fn open(grants: Grants, router: Router) -> Self {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
-            let incoming = TcpListenerStream::new(listener).map(|it| (it.unwrap(), Arc::default()));
+            let incoming =
+                TcpListenerStream::new(listener).map(|it| (it.unwrap(), Arc::default(), Permit::default()));
             let closing = CancellationToken::new();
             let serving = tokio::spawn(serve_with(
                 grants,

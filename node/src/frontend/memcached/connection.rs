@@ -12,7 +12,13 @@ use super::{
 use crate::{
     auth::{Identity, Scope},
     coordinator::{CoordinatorError, Expiry, RequestOptions, Room},
-    frontend::{Backend as _, Command, Dispatcher, order::Written, rare::rare, receive::receive},
+    cores::permits::Permit,
+    frontend::{
+        Backend as _, Command, Dispatcher,
+        order::Written,
+        rare::rare,
+        receive::{linger, receive},
+    },
     limits,
     metrics::{Ending, Refused, Tally},
 };
@@ -37,13 +43,14 @@ pub async fn serve<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    serve_from(Arc::default(), stream, frontend, shutdown).await
+    serve_from(Arc::default(), stream, Permit::default(), frontend, shutdown).await
 }
 
 /// [`serve`] for a client with this `address`.
 pub(crate) async fn serve_from<S>(
     address: Arc<str>,
     mut stream: S,
+    permit: Permit,
     frontend: Arc<MemcachedFrontend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()>
@@ -55,10 +62,14 @@ where
         return stream.shutdown().await;
     };
     let mut connection = Connection::new(&frontend, address);
-    let ended = connection.run(&mut stream, shutdown).await;
+    let ended = connection.run(&mut stream, &permit, shutdown).await;
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
-    ended?;
-    timeout(limits::RESP_STALL, stream.shutdown()).await?
+    let ending = ended?;
+    timeout(limits::RESP_STALL, stream.shutdown()).await??;
+    if ending == Ending::Killed {
+        linger(&mut stream).await;
+    }
+    Ok(())
 }
 
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
@@ -122,14 +133,19 @@ impl<'a> Connection<'a> {
         }
     }
 
-    async fn run<S>(&mut self, stream: &mut S, shutdown: impl Future<Output = ()>) -> io::Result<Ending>
+    async fn run<S>(
+        &mut self,
+        stream: &mut S,
+        permit: &Permit,
+        shutdown: impl Future<Output = ()>,
+    ) -> io::Result<Ending>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let shutdown = pin!(shutdown);
-        let mut shutdown = rare(shutdown);
+        let (shutdown, revoked) = (pin!(shutdown), pin!(permit.revoked()));
+        let (mut shutdown, mut revoked) = (rare(shutdown), rare(revoked));
         loop {
-            let ending = self.answer_all().await;
+            let ending = self.answer_all(permit).await;
             if !self.output.is_empty() {
                 if self.output.len() > limits::SMALL_BODY_BYTES {
                     self.room.resize(self.input.len() + self.output.len());
@@ -157,8 +173,10 @@ impl<'a> Connection<'a> {
             let read = tokio::select! {
                 biased;
                 () = &mut shutdown => return Ok(Ending::Shutdown),
+                () = &mut revoked => return Ok(Ending::Killed),
                 read = timeout(patience, receive(stream, &mut self.input, 0)) => read,
             };
+            permit.renew();
             match read {
                 Ok(Ok(0)) => return Ok(Ending::Left),
                 Ok(Ok(count @ limits::BUSY_READ_BYTES..)) => self.dispatcher.cores().next_turn(count).await,
@@ -184,7 +202,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Answers what has been read, in order, until there is enough to be written.
-    async fn answer_all(&mut self) -> Next {
+    async fn answer_all(&mut self, permit: &Permit) -> Next {
         self.is_binary = self.is_binary.or(self.input.first().map(|first| *first == binary::MAGIC));
         let is_binary = self.is_binary == Some(true);
         self.frontend.dispatcher.prefetch(&mut gets(&self.input).map(|get| &self.input[get.key]));
@@ -197,6 +215,9 @@ impl<'a> Connection<'a> {
                 tracing::debug!(%error, "memcached client let go");
                 let fault = Fault::Client("too much is being sent by all clients");
                 return self.turn_away(&fault, Ending::ClientMemory);
+            }
+            if self.reads.is_none() && !self.input.is_empty() && !permit.admits().await {
+                return Next::End(Ending::Killed);
             }
             let next = if is_binary { self.answer_packets().await } else { self.answer_lines().await };
             if let Some(next) = next {

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     coordinator::CoordinatorError,
+    cores::permits::Permit,
     frontend::{Command, Reply},
     limits,
 };
@@ -39,6 +40,8 @@ pub(super) struct Blocking {
     /// `None` waits for ever.
     pub(super) timeout: Option<Duration>,
     pub(super) terms: Terms,
+    /// Each attempt needs it. The connection sets it when the command begins.
+    pub(super) permit: Permit,
 }
 
 /// What a blocking command does with its keys.
@@ -117,7 +120,10 @@ impl Blocking {
         deadline: Option<Instant>,
     ) -> Option<Performed> {
         let must_stop = || self.must_stop(frontend, waiter);
-        if let Some(whole) = self.whole.as_ref().filter(|_| !must_stop() && waiter.is_first()) {
+        if let Some(whole) = self.whole.as_ref()
+            && !must_stop().await
+            && waiter.is_first()
+        {
             match self.attempt(frontend, waiter, whole, 0..self.each.len()).await {
                 // That key hides those behind it.
                 Err(Found::WrongType) => {}
@@ -137,7 +143,7 @@ impl Blocking {
                 () = until(deadline) => return None,
             };
             if may_try
-                && !must_stop()
+                && !must_stop().await
                 && let Ok(result) = self.attempt(frontend, waiter, program, place..place + 1).await
             {
                 return Some(result);
@@ -146,8 +152,11 @@ impl Blocking {
         None
     }
 
-    /// Whether a client that has waited may try no more for now. After a pause, the next check wakes it.
-    fn must_stop(&self, frontend: &RespFrontend, waiter: &Waiter<'_>) -> bool {
+    /// Whether a client may try no more for now. After a pause, the next check wakes it.
+    async fn must_stop(&self, frontend: &RespFrontend, waiter: &Waiter<'_>) -> bool {
+        if !self.permit.admits().await {
+            return true;
+        }
         let is_paused = waiter.has_waited() && frontend.pause.holds(self.kind != Kind::Read);
         if is_paused {
             waiter.forget_checksums();

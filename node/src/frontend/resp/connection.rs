@@ -30,7 +30,11 @@ use super::{
     stats::command_stats::Meter,
     transaction::{Phase, Transaction},
 };
-use crate::{frontend::Dispatcher, metrics::Ending};
+use crate::{
+    cores::permits::{Permit, Validity},
+    frontend::Dispatcher,
+    metrics::Ending,
+};
 use bytes::Bytes;
 use input::Input;
 use order::Order;
@@ -71,7 +75,7 @@ pub async fn serve<S>(
 where
     S: AsyncRead + AsyncWrite,
 {
-    serve_in(session::Mode::Cluster, stream, ends, frontend, shutdown).await
+    serve_in(session::Mode::Cluster, stream, ends, Permit::default(), frontend, shutdown).await
 }
 
 /// [`serve`] on a port that has this mode.
@@ -79,6 +83,7 @@ pub(crate) async fn serve_in(
     mode: session::Mode,
     stream: impl AsyncRead + AsyncWrite,
     ends: Ends,
+    permit: Permit,
     frontend: Arc<RespFrontend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
@@ -97,10 +102,11 @@ pub(crate) async fn serve_in(
         return Ok(());
     }
     let mut connection = Connection::new(&frontend, &present, session);
+    connection.permit = permit;
     let ended = serve_client(&mut socket, &mut connection, pin!(shutdown)).await;
     if ended.is_err() {
         Box::pin(connection.finish()).await;
-    } else if matches!(connection.session.transaction, Phase::Asking | Phase::Running) {
+    } else if connection.has_begun_transaction() {
         // Of a client that the node lets go, only the transaction runs to its end.
         connection.input.bytes.clear();
         Box::pin(connection.finish()).await;
@@ -154,6 +160,9 @@ struct Connection<'a> {
     waiting: Option<Prepared>,
     /// It is the pause that it waits for.
     paused: bool,
+    permit: Permit,
+    /// That of the permit at the last turn.
+    validity: Validity,
     /// The databases at the last turn, by which it was prepared.
     databases: Databases,
     order: Order,
@@ -202,6 +211,8 @@ impl<'a> Connection<'a> {
             session,
             waiting: None,
             paused: false,
+            permit: Permit::default(),
+            validity: Validity::Valid,
             databases: Databases::default(),
             order: Order::default(),
             call: None,
@@ -224,6 +235,10 @@ impl<'a> Connection<'a> {
         let must_read = self.is_full();
         self.pipeline.report(must_read);
         self.present.note(self.holding(), sent, self.frontend.buffers.resp_limit());
+    }
+
+    fn has_begun_transaction(&self) -> bool {
+        matches!(self.session.transaction, Phase::Asking | Phase::Running)
     }
 
     fn holding(&self) -> Holding {

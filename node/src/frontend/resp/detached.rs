@@ -16,6 +16,7 @@ use super::{
 use crate::{
     auth::Identity,
     coordinator::{CoordinatorError, RequestOptions},
+    cores::permits::Permit,
     frontend::{Command, Denial, Dispatcher, Refusal},
 };
 use bytes::Bytes;
@@ -41,6 +42,7 @@ pub(in crate::frontend) struct Detached {
     pub(in crate::frontend) arguments: Vec<Bytes>,
     pub(in crate::frontend) options: RequestOptions,
     pub(in crate::frontend) number: Option<OperationNumber>,
+    pub(in crate::frontend) permit: Permit,
     /// Cancelled when the caller has left.
     pub(in crate::frontend) left: CancellationToken,
     /// Cancelled when the node stops.
@@ -146,11 +148,13 @@ impl Detached {
     /// The wait ends before the caller's, so that no element is taken for nobody.
     async fn block(&self, frontend: &RespFrontend, id: u64, mut blocking: Blocking) -> Answer {
         blocking.timeout = blocking.timeout.into_iter().chain(self.options.timeout).min();
+        blocking.permit = self.permit.clone();
         let mut answer = pin!(blocking.begin(frontend, id));
         let why = tokio::select! {
             biased;
             () = self.left.cancelled() => Unblocked::Left,
             () = self.closing.cancelled() => Unblocked::Timeout,
+            () = self.permit.revoked() => Unblocked::Timeout,
             () = self.permissions_change(frontend) => Unblocked::Timeout,
             answer = &mut answer => return answer,
         };

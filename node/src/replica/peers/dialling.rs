@@ -56,6 +56,12 @@ impl Peers {
         self.peers.read().get(member)?.links.all().find_map(|link| link.dial_error())
     }
 
+    /// Whether the machine of `member` has answered the last attempt, and nothing listens there.
+    pub(crate) fn is_refused(&self, member: &NodeId) -> bool {
+        let error = self.peers.read().get(member).and_then(|peer| peer.links.operations[0].dial_error());
+        error.is_some_and(|error| error.to_lowercase().contains("connection refused"))
+    }
+
     /// The members to which frames do not get through.
     pub(crate) fn proxied(&self) -> Vec<NodeId> {
         let peers = self.peers.read();

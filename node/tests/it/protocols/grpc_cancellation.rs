@@ -43,9 +43,6 @@ async fn next_frame(socket: &mut TcpStream) -> (u8, u32, Vec<u8>) {
 #[tokio::test]
 async fn a_call_is_answered_behind_many_that_were_cancelled_before_the_node_read_them() {
     let cluster = TestCluster::start(1).await;
-    // On a busy machine these calls hold the node's thread for as long as a freeze. A lone node ignores freezes from its next tick on,
-    // and that timer fires before this one.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let mut socket = TcpStream::connect(cluster.nodes[0].config.listen.grpc).await.unwrap();
     let mut bytes = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, b"")].concat();
     let patient = 2 * limits::GRPC_STREAMS - 1;

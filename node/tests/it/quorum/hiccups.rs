@@ -1,4 +1,4 @@
-//! With default settings, a short pause ends in late answers and not in errors. A long one closes the connections.
+//! With default settings, a short pause ends in late answers and not in errors.
 
 use crate::{
     members::processes::Processes,
@@ -8,10 +8,6 @@ use std::{
     net::SocketAddr,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
-};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
 };
 
 /// What a client has got.
@@ -80,30 +76,4 @@ async fn a_single_slot_database_outlasts_two_seconds_without_a_quorum() {
     let nodes = Processes::start_with(3, 0, ["--single-slot-databases", "0"]);
     let commands: [&[&str]; 2] = [&["INCR n"], &["CL QUORUM SET s v"]];
     assert_eq!(errors_through(&nodes, &commands, &[(&[1, 2], Duration::from_secs(2))]).await, [""; 0]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_node_runs_nothing_that_has_arrived_meanwhile() {
-    let nodes = Processes::start();
-    nodes.all_ready().await;
-    let (resp, http) = (nodes.listen[0].resp, nodes.listen[0].http);
-    let put = format!(
-        "PUT /cache/k HTTP/1.1\r\nHost: {http}\r\nContent-Type: application/octet-stream\r\nContent-Length: 1\r\n\r\nv"
-    );
-    let connect = async || [TcpStream::connect(resp).await.unwrap(), TcpStream::connect(http).await.unwrap()];
-    let open = connect().await;
-    nodes.connected(0).await;
-    nodes.running[0].signal("STOP");
-    let mut clients = Vec::from_iter(open.into_iter().chain(connect().await));
-    for (client, request) in clients.iter_mut().zip(["SET k v\r\n", &put].into_iter().cycle()) {
-        client.write_all(request.as_bytes()).await.unwrap();
-    }
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    nodes.running[0].signal("CONT");
-    for client in &mut clients {
-        assert!(client.read_u8().await.is_err(), "an abandoned request has an answer");
-    }
-    let mut other = Raw::connect(nodes.listen[1].resp).await;
-    eventually("no owner has the key", async || other.ask(&[b"CL", b"ALL", b"EXISTS", b"k"]).await == ":0")
-        .await;
 }

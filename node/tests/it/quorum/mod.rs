@@ -14,6 +14,7 @@ mod hints;
 mod hot_keys;
 mod idle_time;
 mod leases;
+mod left_behind;
 mod levels;
 pub(crate) mod long_collections;
 mod order;

@@ -46,6 +46,11 @@ impl Raw {
         self.line().await
     }
 
+    /// Waits until the other side closes or resets the connection.
+    pub(crate) async fn closed(&mut self) {
+        drop(timeout(PATIENCE, self.0.read_to_end(&mut Vec::new())).await.expect("not closed"));
+    }
+
     /// Everything until the other side closes.
     pub(crate) async fn rest(&mut self) -> String {
         let mut rest = Vec::new();

@@ -4,14 +4,18 @@
 //! answer says that the connection closes, and what the client goes on sending is read for a while: it would not get to
 //! see the answer if it were cut off (RFC 9112, section 9.6).
 
-use crate::limits;
+use crate::{
+    cores::permits::{Permit, Validity},
+    limits,
+};
 use axum::{
     Router,
     body::HttpBody,
-    http::{HeaderValue, Request, header},
-    response::Response,
+    http::{HeaderValue, Request, StatusCode, header},
+    response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
+use futures::{FutureExt as _, future::BoxFuture};
 use http_body_util::BodyExt as _;
 use hyper::{
     body::{Frame, Incoming, SizeHint},
@@ -34,20 +38,37 @@ struct Lent {
     /// `None` once nothing more is to be had.
     body: Option<Incoming>,
     back: Option<oneshot::Sender<Incoming>>,
+    /// A request has not begun before its body is there.
+    permit: Permit,
+    /// Ends when the connection is no longer held.
+    hold: Option<BoxFuture<'static, bool>>,
 }
 
 /// Has `router` answer a request. Raises `is_cut_off` if the answer says that the connection closes before all of the
 /// request was read.
-pub(super) async fn answer(router: Router, request: Request<Incoming>, is_cut_off: &AtomicBool) -> Response {
+pub(super) async fn answer(
+    router: Router,
+    request: Request<Incoming>,
+    permit: Permit,
+    is_cut_off: &AtomicBool,
+) -> Response {
+    permit.renew();
+    if !permit.admits().await {
+        return unavailable();
+    }
     if request.body().is_end_stream() {
         return answered(router, request).await;
     }
     // Who waits to be told to go on has sent nothing yet, and is not to.
     let waits = request.headers().contains_key(header::EXPECT);
     let (back, mut left) = oneshot::channel();
-    let request = request.map(|body| Lent { body: Some(body), back: Some(back) });
+    let request =
+        request.map(|body| Lent { body: Some(body), back: Some(back), permit: permit.clone(), hold: None });
     let mut response = answered(router, request).await;
     let is_read = match left.try_recv() {
+        Ok(_) if !response.status().is_success() && permit.validity() == Validity::Revoked => {
+            return unavailable();
+        }
         Ok(body) => !waits && is_drained(body).await,
         Err(oneshot::error::TryRecvError::Closed) => true,
         // Somebody reads it still, who has the connection for as long.
@@ -58,6 +79,12 @@ pub(super) async fn answer(router: Router, request: Request<Incoming>, is_cut_of
         is_cut_off.store(true, Ordering::Relaxed);
     }
     response
+}
+
+/// The answer to a request that has not run, because its client may have given it up.
+fn unavailable() -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, [(header::CONNECTION, "close"), (header::RETRY_AFTER, "0")])
+        .into_response()
 }
 
 async fn answered<B>(router: Router, request: Request<B>) -> Response
@@ -96,18 +123,27 @@ pub(super) async fn discard(stream: &mut (impl AsyncRead + Unpin)) {
 
 impl HttpBody for Lent {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = axum::BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        if !self.is_end_stream() && self.permit.validity() != Validity::Valid {
+            let permit = self.permit.clone();
+            let hold = self.hold.get_or_insert_with(|| async move { permit.admits().await }.boxed());
+            let is_admitted = ready!(hold.poll_unpin(cx));
+            self.hold = None;
+            if !is_admitted {
+                return Poll::Ready(Some(Err("this node was frozen or cut off".into())));
+            }
+        }
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(body).poll_frame(cx));
         if !matches!(frame, Some(Ok(_))) {
             self.body = None;
         }
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
 
     fn is_end_stream(&self) -> bool {

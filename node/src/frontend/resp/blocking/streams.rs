@@ -49,7 +49,7 @@ impl Blocking {
             for place in places.clone() {
                 may_try |= timeout(limits::ORDER_PATIENCE, waiter.may_try(place)).await.unwrap_or(true);
             }
-            if !may_try || self.must_stop(frontend, waiter) {
+            if !may_try || self.must_stop(frontend, waiter).await {
                 continue;
             }
             match self.attempt(frontend, waiter, program, places).await {

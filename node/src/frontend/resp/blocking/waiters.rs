@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 pub(in crate::frontend::resp) enum Unblocked {
     Timeout,
     Error,
-    /// The node stops. The client still gets the answer of an attempt that is under way.
+    /// The node stops or closes the connection. The client still gets the answer of an attempt that is under way.
     Closed,
     /// The client has left.
     Left,

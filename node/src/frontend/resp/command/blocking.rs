@@ -51,6 +51,7 @@ pub(super) fn prepare(
         kind: if form == Form::Move { Kind::Move } else { Kind::Pop },
         timeout: form.timeout(program)?,
         terms: Terms { mute: session.is_mute(), protocol: session.protocol, ..plan.terms.clone() },
+        permit: Default::default(),
     }))))
 }
 

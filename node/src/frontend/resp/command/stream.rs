@@ -56,6 +56,7 @@ pub(super) fn prepare(
             .block
             .map_or(Some(Duration::ZERO), |block| Some(block).filter(|block| !block.is_zero())),
         terms: Terms { mute: session.is_mute(), protocol: session.protocol, ..plan.terms.clone() },
+        permit: Default::default(),
     }))))
 }
 

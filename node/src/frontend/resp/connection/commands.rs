@@ -2,6 +2,7 @@
 
 use super::{Connection, fast_path::FastPath, input::Input};
 use crate::{
+    cores::permits::Validity,
     frontend::{
         Command,
         resp::{
@@ -44,6 +45,10 @@ pub(super) enum Turn {
 impl Connection<'_> {
     /// Runs what has been read until something must be waited for. Also returns how many requests it has taken off the input.
     pub(super) fn turn(&mut self) -> (Turn, usize) {
+        self.validity = self.permit.validity();
+        if self.validity != Validity::Valid {
+            self.drop_abandoned();
+        }
         self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
         if self.frontend.stats.is_on() {
             self.meter.get_or_insert_with(|| Box::new(Meter::new(self.frontend))).begin(self.pipeline.len());
@@ -79,7 +84,9 @@ impl Connection<'_> {
                 break Turn::Rest;
             }
             let (begun, short) = match &mut fast_path {
-                Some(fast_path) if self.waiting.is_none() && !self.is_gone => {
+                Some(fast_path)
+                    if self.waiting.is_none() && !self.is_gone && self.validity == Validity::Valid =>
+                {
                     self.serve_fast(limits::RESP_BATCH - received, fast_path)
                 }
                 _ => (0, None),
@@ -95,7 +102,11 @@ impl Connection<'_> {
             if self.is_full() || self.pipeline.is_about_all() {
                 // A blocked client that has left takes no element, and its further commands do not run.
                 self.session.closing |= self.stopping.is_some_and(|ending| {
-                    let why = if ending == Ending::Shutdown { Unblocked::Closed } else { Unblocked::Left };
+                    let why = if matches!(ending, Ending::Shutdown | Ending::Killed) {
+                        Unblocked::Closed
+                    } else {
+                        Unblocked::Left
+                    };
                     self.frontend.waiters.unblock(self.session.id, why)
                 });
                 break Turn::Wait;
@@ -120,6 +131,7 @@ impl Connection<'_> {
                 Prepared::Plan(plan) if self.is_needless(&plan) => {}
                 prepared
                     if self.paused
+                        || (self.validity == Validity::Held && !self.has_begun_transaction())
                         || self.order.must_wait(
                             self.frontend,
                             &self.session,
@@ -169,6 +181,24 @@ impl Connection<'_> {
         self.frontend.counters.commands.add(received as u64);
         self.settle((received > 0).then_some((self.session.command, now)));
         (turn, received)
+    }
+
+    /// Drops what the client may have given up. A held connection keeps all but the blocking command of a client that has left.
+    #[cold]
+    fn drop_abandoned(&mut self) {
+        let blocks_for_nobody =
+            self.stopping == Some(Ending::Left) && matches!(self.waiting, Some(Prepared::Blocking(_)));
+        if self.validity == Validity::Revoked || blocks_for_nobody {
+            self.stopping.get_or_insert(Ending::Killed);
+            self.drop_unstarted();
+        }
+    }
+
+    fn drop_unstarted(&mut self) {
+        self.input = Input::new();
+        if !self.has_begun_transaction() {
+            self.waiting = None;
+        }
     }
 
     /// Whether `plan` only reads, for nobody.
@@ -232,7 +262,8 @@ impl Connection<'_> {
                 result
             }
             Prepared::Refused(error) => Err(error),
-            Prepared::Blocking(blocking) => {
+            Prepared::Blocking(mut blocking) => {
+                blocking.permit = self.permit.clone();
                 // As in Redis, the wait for an element does not count.
                 if let Some(meter) = &mut self.meter {
                     meter.end(0, false);
@@ -309,8 +340,7 @@ impl Connection<'_> {
         loop {
             self.outbox.clear();
             if Instant::now() >= deadline {
-                self.input = Input::new();
-                self.waiting.take_if(|_| !matches!(self.session.transaction, Phase::Asking | Phase::Running));
+                self.drop_unstarted();
             }
             if matches!(self.turn().0, Turn::Over | Turn::Rest) || self.session.closing {
                 return;
@@ -318,6 +348,8 @@ impl Connection<'_> {
             if !self.pipeline.is_empty() {
                 let answer = self.pipeline.next().await;
                 self.put(answer);
+            } else if self.validity == Validity::Held {
+                self.permit.admits().await;
             } else if self.paused {
                 self.frontend.pause.over().await;
             } else {

@@ -6,9 +6,10 @@ use super::{
     timeout::{Awaited, ClientTimeout},
 };
 use crate::{
+    cores::permits::Validity,
     frontend::{
         rare::rare,
-        receive::receive,
+        receive::{linger, receive},
         resp::{pipeline::hold::Hold, push::news::News, wire::output::Output},
     },
     limits,
@@ -57,6 +58,9 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
         let (frontend, present, was_backup) = (connection.frontend, connection.present, connection.is_backup);
         let (shutdown, let_go) = (pin!(shutdown), pin!(present.ended()));
         let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
+        let permit = connection.permit.clone();
+        let revoked = pin!(permit.revoked());
+        let mut revoked = rare(revoked);
         let (mut prove_by, mut has_read_much) = (None, false);
         loop {
             if connection.is_backup != was_backup {
@@ -79,6 +83,9 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             }
             if turn == Turn::Over && connection.outbox.output.is_empty() {
                 timeout(frontend.stall, self.writer.shutdown()).await??;
+                if connection.validity == Validity::Revoked {
+                    linger(&mut self.reader).await;
+                }
                 return Ok(Some(connection.stopping.unwrap_or_default()));
             }
             // The socket nearly always has room. That spares a pass through `select!`, and a turn.
@@ -100,6 +107,8 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             let full = connection.is_full();
             let has_read_enough = !full && connection.has_read_enough();
             let held_until = if connection.may_hold_replies() { self.hold.deadline() } else { None };
+            // Its input is dropped. The client may not read the last replies before it has sent all.
+            let (discards, validity) = (connection.stopping == Some(Ending::Killed), connection.validity);
             let Connection { session, input, outbox, pipeline, paused, stopping, .. } = &mut *connection;
             let (output, missing) = (&outbox.output, input.parser.missing_bytes(&input.bytes));
             let (stopping, unflushed, idle) = (stopping.is_some(), self.unflushed, pipeline.is_empty());
@@ -112,7 +121,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             };
             // What cannot be run yet need not be read as a whole.
             let room = if full { limits::RESP_AHEAD_BYTES.min(room) } else { room };
-            let reading = !stopping && !has_read_enough && input.bytes.len() < room;
+            let reading = (!stopping || discards) && !has_read_enough && input.bytes.len() < room;
             let waiting = match awaited {
                 Awaited::Nothing => false,
                 // Who has still to authenticate is told when that took too long.
@@ -142,6 +151,8 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                         connection.received(count);
                     }
                 },
+                () = &mut revoked, if validity != Validity::Revoked => {}
+                _ = permit.admits(), if validity == Validity::Held => {}
                 () = until(prove_by), if prove_by.is_some() && !stopping && idle => connection.refuse_late(),
                 // Made when first polled: a timer costs nothing while the client is quick.
                 () = self.timeout.over(stall), if waiting => {
@@ -182,6 +193,7 @@ impl Connection<'_> {
         if self.input.bytes.len() == count && self.pipeline.is_empty() {
             self.work = self.work.saturating_sub(limits::FREE_TURN_BYTES);
         }
+        self.permit.renew();
         self.work += count;
         self.frontend.counters.bytes_read.add(count as u64);
         self.prefetch();

@@ -3,7 +3,7 @@
 use super::{Connection, masters, table};
 use crate::{
     auth::DEFAULT_USER,
-    failover::{DOWN_AFTER, Roster, Target},
+    failover::{Roster, Target},
     frontend::resp::{
         command::{CommandError, Greeting, checked_name, write_hello},
         wire::{
@@ -12,6 +12,7 @@ use crate::{
         },
     },
     limits,
+    limits::DOWN_AFTER,
 };
 use bytes::Bytes;
 use shoal_commands::{REDIS_VERSION, is};
