@@ -66,6 +66,15 @@ impl Redelivery<'_> {
         }
     }
 
+    /// Puts back what an attempt without a keeper has taken. Returns `None` if it cannot.
+    pub(crate) async fn return_elements(&self, program: &Program, output: &Output) -> Option<()> {
+        let program = Arc::new(blocking::undo(program, output)?);
+        let view = self.coordinator.cluster.view();
+        let number = self.coordinator.numbering(&view, self.coordinator.known_time()?).of(None).ok()?;
+        self.push_back(Pop { client: 0, number, program }).await;
+        Some(())
+    }
+
     /// Keeps an attempt of `coordinator`. Returns whether it has room.
     pub(super) fn keep_pop_of(
         &self,

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     coordinator::CoordinatorError,
-    cores::permits::Permit,
+    cores::permits::{Permit, Validity},
     frontend::{Command, Reply},
     limits,
 };
@@ -205,8 +205,20 @@ impl Blocking {
         else {
             return perform(None).await;
         };
-        let Some(number) = redelivery.insure_pop(client, &program).await else { return perform(None).await };
-        let result = perform(Some(number)).await;
+        let number = redelivery.insure_pop(client, &program).await;
+        let result = perform(number).await;
+        if let Ok(Reply::Performed(output @ Output::Array(_))) = &result
+            && blocking::pops_lists(&program)
+            && self.is_abandoned(waiter).await
+        {
+            if let Some(number) = number {
+                redelivery.undo_pop(program.clone(), number);
+            } else if Box::pin(redelivery.return_elements(&program, output)).await.is_none() {
+                return result;
+            }
+            return Ok(Reply::Performed(Output::NilArray));
+        }
+        let Some(number) = number else { return result };
         if matches!(result, Ok(Reply::Performed(Output::Array(_)))) && waiter.has_left().await {
             redelivery.undo_pop(program.clone(), number);
             return Err(CoordinatorError::Invalid("the client has closed its connection".into()));
@@ -215,6 +227,11 @@ impl Blocking {
             redelivery.undo_pop(program.clone(), number);
         }
         result
+    }
+
+    /// Whether the client may have given up during the attempt. After a cut, its socket would not show that yet.
+    async fn is_abandoned(&self, waiter: &Waiter<'_>) -> bool {
+        self.permit.validity() != Validity::Valid && (!self.permit.admits().await || waiter.has_left().await)
     }
 
     /// `program` on the keys of `keyspace`, which `SWAPDB` may have given to the client's database meanwhile.

@@ -111,7 +111,7 @@ pub(crate) async fn serve_in(
         connection.input.bytes.clear();
         Box::pin(connection.finish()).await;
     }
-    if frontend.live.redeliver_pops() {
+    if frontend.live.redeliver_pops() || connection.permit.validity() != Validity::Valid {
         connection.finish_pop().await;
     }
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);

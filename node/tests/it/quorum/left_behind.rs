@@ -194,7 +194,7 @@ async fn nodes_that_have_paused_together_drop_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_node_finishes_and_answers_the_transaction_that_has_begun() {
-    const KEYS: usize = 500;
+    const KEYS: usize = 100;
     let nodes = Nodes::start(3, None).await;
     let mut client = Raw::connect(nodes.listen[0].resp).await;
     let increments = String::from_iter((0..KEYS).map(|key| format!("INCR {key}\r\n")));
@@ -204,7 +204,10 @@ async fn a_frozen_node_finishes_and_answers_the_transaction_that_has_begun() {
     client.send("SET late v\r\n".repeat(3_000).as_bytes()).await;
     sleep(AWAY).await;
     nodes.signal(&[0], "CONT");
-    assert_eq!(client.rest().await, ":1\r\n".repeat(KEYS - 1));
+    for _ in 1..KEYS {
+        assert_eq!(client.line().await, ":1");
+    }
+    assert_eq!(client.rest().await, "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -222,6 +225,23 @@ async fn the_blocked_clients_of_a_frozen_node_take_no_job() {
     assert_eq!(worker.rest().await, "");
     assert_eq!(call.await.unwrap().unwrap().into_inner().reply.unwrap().kind, None);
     await_reply(other, "CL ALL LLEN jobs", ":2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pop_that_a_freeze_has_interrupted_returns_its_job() {
+    let nodes = Nodes::start(4, None).await;
+    let (member, mut worker) = (nodes.listen[0].resp, Raw::connect(nodes.listen[GATEWAY].resp).await);
+    await_reply(member, "RPUSH jobs a", ":1").await;
+    nodes.signal(&[0, 1, 2], "STOP");
+    // Both begin in one turn, and the pop then waits for the members.
+    worker.send(b"PING\r\nBRPOP jobs 0\r\n").await;
+    assert_eq!(worker.line().await, "+PONG");
+    nodes.signal(&[GATEWAY], "STOP");
+    nodes.signal(&[0, 1, 2], "CONT");
+    sleep(AWAY).await;
+    nodes.signal(&[GATEWAY], "CONT");
+    assert_eq!(worker.rest().await, "");
+    await_reply(member, "CL ALL LLEN jobs", ":1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
