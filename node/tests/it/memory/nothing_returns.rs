@@ -92,7 +92,7 @@ pub(super) async fn wait_settled(cluster: &TestCluster, nodes: &[usize]) {
 }
 
 /// Writes other values until nodes 0 and 1 hold nothing else.
-pub(super) async fn evict_all(cluster: &TestCluster) {
+async fn evict_all(cluster: &TestCluster) {
     // The key that was edited last is evicted last.
     let commands = format!("INCR pages; SET page# {}", "+".repeat(50));
     eventually("the small nodes have evicted all keys", async || {

@@ -1,8 +1,6 @@
 //! A value that only one owner holds is found by every observer, and stays gone once a client has removed it.
 
-use super::nothing_returns::{
-    KEYS, NEVER, OFTEN, check_each, each, evict_all, prepare, restart, start, wait_settled,
-};
+use super::nothing_returns::{KEYS, NEVER, OFTEN, check_each, each, prepare, restart, start, wait_settled};
 use crate::{
     members::recovery::shoal,
     support::cluster::{TestCluster, ask, eventually},
@@ -11,13 +9,17 @@ use shoal_proto::types::Database;
 use std::collections::BTreeSet;
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
-async fn left_on_one_owner(mut cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
-    cluster.nodes[2].config.max_memory = 256 << 20;
+async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
     let cluster = start(cluster).await;
     check_each(&cluster, (0, "ALL"), KEYS, commands, replies).await;
     let count = KEYS * replies.split("; ").count();
     eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == count)).await;
-    evict_all(&cluster).await;
+    for i in 0..2 {
+        let store = &cluster.node(i).local().store;
+        store.set_max_bytes(1);
+        eventually("the owner has evicted all values", async || cluster.held(i).is_empty()).await;
+        store.set_max_bytes(cluster.nodes[i].config.max_memory);
+    }
     wait_settled(&cluster, &[0, 1]).await;
     cluster
 }
@@ -51,7 +53,6 @@ async fn listings_and_backups_find_them_after_all_nodes_have_restarted() {
     let mut cluster = left_on_one_owner(prepare(OFTEN), "SET sole# v", "OK").await;
     for i in 0..3 {
         cluster.stop_node(i).await;
-        cluster.nodes[i].config.max_memory = 256 << 20;
     }
     let cluster = start(cluster).await;
     for i in 0..3 {
