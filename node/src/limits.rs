@@ -501,6 +501,8 @@ pub const FLUSHES: usize = 16;
 
 /// Values on a node up to which `DBSIZE` of a cluster client counts; beyond them it estimates.
 pub const DBSIZE_COUNTED: u64 = 100_000;
+/// Once an owner has been silent for so long, rounds take the keys that the others lack for missing.
+pub(crate) const SOLE_COPY_PATIENCE: Duration = Duration::from_millis(500);
 /// The patterns of listings that a node keeps for one absent owner. A further one puts all keys of its vnodes in doubt.
 pub(crate) const DOUBT_PATTERNS: usize = 16;
 /// The bytes of all doubts, beyond which no further pattern is kept.

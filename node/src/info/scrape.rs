@@ -186,6 +186,11 @@ fn refetches(parts: &Parts) -> Vec<Family> {
             "Values that it has evicted because a client may have removed them in its absence",
         )
         .value(parts.local.store.evicted_in_doubt()),
+        Family::counter(
+            "atomic_unconfirmed_misses",
+            "Rounds that took a key for missing although an owner that may hold it was silent",
+        )
+        .value(parts.local.vnodes.doubts.unheard_rounds.load(std::sync::atomic::Ordering::Relaxed)),
     ]
 }
 

@@ -8,7 +8,10 @@ use parking_lot::Mutex;
 use shoal_commands::glob::Glob;
 use shoal_peer::message::{Doubt, HashedKey, KeyPattern, TagRange};
 use shoal_proto::types::{Keyspace, NodeId, Tag, Trust, Vnode};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+};
 use tokio::sync::watch;
 
 /// The doubts that this node keeps.
@@ -18,6 +21,8 @@ pub(crate) struct Doubts {
     owners: Mutex<BTreeMap<NodeId, OfOwner>>,
     /// Changes whenever one is added.
     pub(crate) added: watch::Sender<()>,
+    /// The rounds in which this leader has taken a key for missing without hearing all its owners.
+    pub(crate) unheard_rounds: AtomicU64,
 }
 
 /// The doubts of one owner, merged by their keys.

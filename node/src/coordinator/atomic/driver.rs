@@ -646,12 +646,14 @@ impl Driver {
         let asks_all = (view.has_edits_at_one() || batch.sync.is_some())
             && !has_lease()
             && !mutant::leads_without_handover();
-        if asks_all {
+        if asks_all || self.leader.replicas.local.store.may_have_evicted() {
+            let patience = if asks_all { limits::LEADER_LEASE } else { limits::SOLE_COPY_PATIENCE };
             // If every round waited for an owner that has stalled, two leaders would keep outbidding each other.
-            let has_stalled = |it: &&u16| {
-                !dead.contains(it) && late.stalled_for(iter::once(**it), now) > limits::LEADER_LEASE
-            };
+            let has_stalled =
+                |it: &&u16| !dead.contains(it) && late.stalled_for(iter::once(**it), now) > patience;
             dead.extend(Owners::from_iter(slow.iter().filter(has_stalled).copied()));
+        }
+        if asks_all {
             // The coordinators' next reads may ask the owner that usually leads.
             origins.extend(view.leader(batch.vnode).filter(|it| !origins.contains(it) && !dead.contains(it)));
         }

@@ -40,6 +40,8 @@ pub(super) struct Phase {
     pub(super) lagging: Owners,
     /// Until when it waits for more than a quorum.
     pub(super) courtesy: Duration,
+    /// Until when it waits for an owner that may hold the only copy of a key. The other half of the time is left to go on without it.
+    pub(super) search: Duration,
     /// When the awaited owners count as silent.
     pub(super) wake: Duration,
     pub(super) is_silent: bool,
@@ -95,6 +97,7 @@ impl Phase {
             accepted: Owners::new(),
             lagging: Owners::new(),
             courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
+            search: now + terms.deadline.saturating_sub(now) / 2,
             wake: terms.wake(now),
             is_silent: false,
             is_hedged: false,

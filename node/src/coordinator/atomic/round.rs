@@ -369,8 +369,8 @@ impl Round {
             matches!(evidence.fate(&it.program, it.number), Some(UNKNOWN | Decision::TooOld(_)))
         };
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
-        let needs_all =
-            terms.asks_all || (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
+        let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
+        let needs_all = terms.asks_all || lacks_key;
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
         let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || needs_all;
         let is_possible = evidence.suffices(&phase.awaited);
@@ -382,9 +382,13 @@ impl Round {
             let (is_over, why) = (!is_possible || phase.is_lost() || now >= terms.deadline, phase.setback);
             return is_over.then(|| self.end(Err(why)));
         }
-        if phase.waits_for(now, |owner| {
-            is_in_doubt || terms.origins.contains(owner) || (needs_all && !terms.dead.contains(owner))
-        }) {
+        let may_find =
+            lacks_key && now < phase.search && phase.awaited.iter().any(|it| !terms.dead.contains(it));
+        if may_find
+            || phase.waits_for(now, |owner| {
+                is_in_doubt || terms.origins.contains(owner) || (needs_all && !terms.dead.contains(owner))
+            })
+        {
             return None;
         }
         let Stage::Prepare(prepare, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {

@@ -9,13 +9,18 @@ use super::{evidence::Evidence, leader::Leader};
 use shoal_membership::ClusterView;
 use shoal_peer::message::{Doubt, TagRange};
 use shoal_proto::types::Vnode;
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Leader {
     pub(super) fn doubt_unheard_owners(&self, view: &ClusterView, vnode: Vnode, evidence: &Evidence) {
-        let (local, above) = (&self.replicas.local, evidence.ballot.floor);
-        if let Some(through) = local.store.newest_dropped(vnode).filter(|dropped| Some(*dropped) > above)
-            && (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place))
+        if evidence.unheard().next().is_none()
+            || !(0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place))
         {
+            return;
+        }
+        let (local, above) = (&self.replicas.local, evidence.ballot.floor);
+        local.vnodes.doubts.unheard_rounds.fetch_add(1, Relaxed);
+        if let Some(through) = local.store.newest_dropped(vnode).filter(|dropped| Some(*dropped) > above) {
             for owner in evidence.unheard() {
                 let vnodes = vec![(vnode, TagRange { above, through })];
                 local.keep_doubt(Doubt { owner: view.member(owner).node_id.clone(), keys: None, vnodes });
