@@ -111,6 +111,13 @@ class Reads(Observer):
 class Edit(Observer):
     """An edit works on the value that a read has just found. The nodes get room first, so that no eviction comes between the two."""
 
+    def unconfirmed_misses(self) -> float:
+        """How often a leader has stopped waiting for a silent owner. An evictable key then counts as evicted."""
+        # The last release lacks the metric.
+        with suppress(Refusal):
+            return sum(node.metric("atomic_unconfirmed_misses_total") for node in self.cluster.members)
+        return 0
+
     def look(self) -> None:
         self.cluster.make_room()
         left = [key for number, key in enumerate(self.judge.keys) if number % 3 == 0 or key.type is LARGE_HASH]
@@ -119,7 +126,7 @@ class Edit(Observer):
             left = [key for key in left if not key.found and key.may_miss and any(key.values)]
             # A key that is wrong already keeps its history for the other observers.
             found = [key for key in found if key.found in key.allowed()]
-            edited = []
+            edited, misses = [], self.unconfirmed_misses()
             for each in TYPES:
                 change = Change("edit", Resp, each.edit, gains(EDITED), each, has_quorum=True)
                 excused = {key: key.may_miss for key in found if key.type is each}
@@ -130,6 +137,9 @@ class Edit(Observer):
                 edited += [key for [key] in call.acknowledged]
                 for key, may_miss in excused.items():
                     key.may_miss = may_miss
+            if self.unconfirmed_misses() > misses:
+                for key in found:
+                    key.values |= {(EDITED,)} if key.may_miss else set()
             self.read("edit", node, edited, "CL QUORUM {}")
 
 
@@ -159,7 +169,7 @@ class Listing(Observer):
     def look(self) -> None:
         for node in self.nodes():
             # The last attempt shows the error.
-            names = poll(partial(self.names, node, self.judge.keys), NEWS) or self.names(node, self.judge.keys)
+            names = poll(partial(self.names, node, self.judge.keys)) or self.names(node, self.judge.keys)
             self.late.append((self.name, node, [key for key in self.judge.keys if key.name not in names]))
             for key in self.judge.keys:
                 if key.name in names and not any(key.allowed()):

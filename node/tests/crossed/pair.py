@@ -20,7 +20,7 @@ from calls import Call, Terms
 from changes import CHANGES, DELETE, FLUSH, OVERWRITE, Change
 from clients import Grpc, Resp
 from cluster import Cluster, Node
-from events import EVENTS, Event, Trait, wait_for_closed_sockets
+from events import EVENTS, LONG, Event, Trait, wait_for_closed_sockets
 from judge import Judge, Key, clock
 from lib.harness.resp import PATIENCE, Refusal
 from lib.harness.wait import wait_for
@@ -191,10 +191,10 @@ class Pair:
     def go_through_event(self) -> None:
         cluster, event = self.cluster, self.event
         struck = list(cluster.nodes) if self.has(Trait.STRIKES_ALL) else [cluster.subject]
-        is_unnoticed = self.has(Trait.ANSWERS | Trait.TOGETHER)
+        is_unnoticed = self.has(Trait.ANSWERS | Trait.TOGETHER) and not (self.state.old_nodes and event.seconds >= LONG)
         closed = (ConnectionError,) if self.has(Trait.ANSWERS) else ()
         troubled = Terms(has_not_run=closed, keeps_connection=is_unnoticed, may_refuse=self.calm.may_refuse or not is_unnoticed)
-        given_up = (TimeoutError,) if self.has(Trait.SILENCES) and event.seconds > GIVE_UP else ()
+        given_up = (TimeoutError,) if self.has(Trait.SILENCES) and event.seconds >= LONG else ()
         for node in cluster.nodes:
             node.wait_until_safe_to_stop()
         in_flight = self.connect("in-flight", cluster.subject, replace(troubled, may_crash=self.has(Trait.CRASHES)))

@@ -90,6 +90,7 @@ STATES = {
     "flash": State(uses_flash, Evicts.ALL_KEYS, ("--flash-dir={home}", "--flash-size=32MiB"), among_mib=40, behind_mib=3, during_mib=1),
     # A node of the last release keeps its faults: towards its own clients, and with values that only it holds. So today's promises hold
     # for the clients of today's nodes, while nothing is evicted. Old nodes own and lead keys, and only reads go through them.
+    # They cannot say that they have paused too, so a long pause of all may close connections.
     "two-releases": State(has_room, old_nodes=1, memory_mib=1024),
     # Half of the nodes do not own a given key, and a cache shares them with keys that must stay.
     "six-nodes": State(
