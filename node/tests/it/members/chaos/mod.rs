@@ -246,16 +246,14 @@ fn nodes_that_have_lost_each_other_serve_as_soon_as_the_network_is_whole() {
     runtime.block_on(async {
         let mut cluster = Cluster::start().await;
         let get = || at(Consistency::Quorum, "GET").arg("key").to_owned();
-        let (mut clients, mut waiting) = (Vec::new(), JoinSet::new());
+        let mut waiting = JoinSet::new();
         for node in listen() {
             let mut client = connect(node.resp).await;
             eventually("it is served at QUORUM", async || {
                 get().query_async::<Option<String>>(&mut client).await.is_ok()
             })
             .await;
-            clients.push(client);
             // What is asked meanwhile is what streams get stuck with.
-            let mut client = connect(node.resp).await;
             waiting.spawn(async move {
                 loop {
                     drop(get().query_async::<Option<String>>(&mut client).await);
@@ -264,7 +262,9 @@ fn nodes_that_have_lost_each_other_serve_as_soon_as_the_network_is_whole() {
         }
         cluster.suffer(Fault::EstrangeAll, CUT).await;
         waiting.abort_all();
-        let asked = clients.iter_mut().map(|client| async {
+        let asked = listen().into_iter().map(|node| async move {
+            // A cut of this length may close the connections that were idle.
+            let client = &mut connect(node.resp).await;
             let read = get().query_async::<Option<String>>(client).await;
             let set = at(Consistency::Quorum, "SET").arg("key").arg("value").to_owned();
             (read, set.query_async::<String>(client).await)
