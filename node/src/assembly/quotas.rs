@@ -4,7 +4,7 @@ use crate::{
     limits,
     pubsub::{Audience, Bus},
     quota::Quotas,
-    replica::{LocalReplica, home},
+    replica::LocalReplica,
 };
 use bytes::Bytes;
 use shoal_membership::ClusterView;
@@ -40,13 +40,13 @@ pub(super) async fn exchange(quotas: Arc<Quotas>, local: Arc<LocalReplica>, bus:
 }
 
 /// This node's part of the bytes of all `copies` under each prefix. Where owners evict, keys have fewer copies than that, so the copy on
-/// the home stands for all.
+/// the first owner stands for all. No other owner takes over that count, which would overlap with the first one's last report.
 fn usage(local: &LocalReplica, view: &ClusterView, copies: u64) -> Vec<u64> {
     let mut vnodes = view.held_vnodes();
     if !local.cluster_evicts() {
         return local.store.prefix_bytes(&vnodes);
     }
-    vnodes.retain(|vnode| home(view, *vnode) == view.my_index());
+    vnodes.retain(|vnode| view.owners(*vnode).first().copied() == view.my_index());
     local.store.prefix_bytes(&vnodes).into_iter().map(|bytes| bytes * copies).collect()
 }
 

@@ -9,12 +9,13 @@ impl Coordinator {
         self.replicas.local.hash(&self.cluster.view(), key)
     }
 
-    /// As [`Self::hears_of`], but `None` also if this owner lacks a value that another one may hold. Its store reports no deletion and no expiry then.
+    /// As [`Self::hears_of`], but `None` also if this owner may have evicted the value, or has yet to copy it. Its store reports no
+    /// expiry then.
     pub(crate) fn hears_every_change(&self, key: &Key) -> Option<u64> {
-        let (hash, store) = (self.hears_of(key)?, &self.replicas.local.store);
-        let view = self.cluster.glance();
+        let (hash, local, view) = (self.hears_of(key)?, &self.replicas.local, self.cluster.glance());
         let vnode = view.vnode_of(key.as_bytes())?;
-        (view.owners(vnode).len() == 1 || store.holds(vnode, hash)).then_some(hash)
+        let gets_every_version = local.store.is_whole() && local.is_current(vnode, self.now());
+        (gets_every_version || view.owners(vnode).len() == 1 || local.store.holds(vnode, hash)).then_some(hash)
     }
 
     /// The other owners that may answer a read of `key`.

@@ -177,7 +177,7 @@ calls! {
     56 KeepDoubt { doubt: Doubt } -> ();
     /// The doubts that the node keeps for `owner`.
     57 GetDoubts { owner: NodeId } -> Vec<Doubt>;
-    /// For each key and revision, whether the node holds a value that is neither newer nor in doubt.
+    /// For each key and revision, whether the node holds a value that is no newer.
     58 Vouch { values: Vec<(HashedKey, Tag)> } -> Vec<bool>;
 
     /// The vnodes that the node holds in full.

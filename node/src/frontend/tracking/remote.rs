@@ -1,4 +1,4 @@
-//! Tracks the keys that this node does not hold, through their owners.
+//! Tracks the keys that this node does not own or may lack, through their owners.
 //!
 //! Any owner may answer a read, and may lag behind the others. So all of them track the key before it is read, and the first
 //! report counts. If one does not answer, the key is invalidated right after the read. If one may have forgotten its keys, the
