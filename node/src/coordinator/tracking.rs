@@ -15,7 +15,8 @@ impl Coordinator {
         let (hash, local, view) = (self.hears_of(key)?, &self.replicas.local, self.cluster.glance());
         let vnode = view.vnode_of(key.as_bytes())?;
         let gets_every_version = local.store.is_whole() && local.is_current(vnode, self.now());
-        (gets_every_version || view.owners(vnode).len() == 1 || local.store.holds(vnode, hash)).then_some(hash)
+        (gets_every_version || view.owners(vnode).len() == 1 || local.store.holds(vnode, hash))
+            .then_some(hash)
     }
 
     /// The other owners that may answer a read of `key`.

@@ -46,12 +46,12 @@ pub(super) struct Gap {
     /// How often the probe has been repeated.
     pub(super) repeats: u64,
     pub(super) heard: BTreeSet<NodeId>,
-    is_left_behind: bool,
+    has_another_run: bool,
 }
 
 impl Gap {
     pub(super) fn new(members: Members, began: u64) -> Self {
-        Self { members, began, thawed: None, repeats: 0, heard: BTreeSet::new(), is_left_behind: false }
+        Self { members, began, thawed: None, repeats: 0, heard: BTreeSet::new(), has_another_run: false }
     }
 
     /// The gap of a `freeze`. It includes this one, unless that is settled.
@@ -85,7 +85,7 @@ impl Gap {
             let end = self.thawed.unwrap_or(now);
             let within = |ago: u64| now.saturating_sub(ago).max(self.began).min(end);
             let paused: u64 = pauses.iter().map(|(from, to)| within(*to).saturating_sub(within(*from))).sum();
-            self.is_left_behind |= self.began + paused + STAGGER_MS <= end;
+            self.has_another_run |= self.began + paused + STAGGER_MS <= end;
         }
     }
 
@@ -112,7 +112,7 @@ impl Gap {
     }
 
     fn is_lost(&self) -> bool {
-        self.is_left_behind || self.repeats >= GIVEN_UP
+        self.has_another_run || self.repeats >= GIVEN_UP
     }
 }
 

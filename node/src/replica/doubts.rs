@@ -129,10 +129,7 @@ impl LocalReplica {
     /// Answers [`Vouch`](shoal_peer::message::Vouch). Its own doubts do not count, or the two halves of a split would empty each other.
     pub(super) fn vouches_for(&self, (vnode, hash): HashedKey, revision: Tag) -> bool {
         self.vnodes.held_trust(vnode) > Trust::Starting
-            && self
-                .store
-                .revision(vnode, hash)
-                .is_some_and(|(own, _)| own <= revision)
+            && self.store.revision(vnode, hash).is_some_and(|(own, _)| own <= revision)
     }
 
     fn change_doubts(&self, doubt: &Doubt, change: fn(&mut OfOwner, &Doubt)) {

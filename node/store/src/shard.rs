@@ -403,7 +403,11 @@ impl Shard {
             (None, None) => self.add(&new, cause),
         }
         // A client may have read the value from another owner, while this one had missed it.
-        if !was_live && entry.value().is_none() && holders != Holders::One && let Some(listener) = self.listening.listener() {
+        if !was_live
+            && entry.value().is_none()
+            && holders != Holders::One
+            && let Some(listener) = self.listening.listener()
+        {
             listener.changed(place.hash, place.key);
         }
         self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));

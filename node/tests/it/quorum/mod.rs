@@ -1,5 +1,6 @@
 //! Plain reads and writes: levels, order, hints and repair.
 
+mod abandoned_requests;
 mod anti_entropy;
 mod batched_reads;
 mod batched_writes;
@@ -14,7 +15,6 @@ mod hints;
 mod hot_keys;
 mod idle_time;
 mod leases;
-mod left_behind;
 mod levels;
 pub(crate) mod long_collections;
 mod order;

@@ -285,7 +285,7 @@ async fn a_node_that_hears_no_member_serves_new_and_busy_connections() {
 #[tokio::test]
 #[ignore = "needs network namespaces"]
 async fn what_tcp_delivers_after_a_cut_does_not_run() {
-    if !in_own_network("quorum::left_behind::what_tcp_delivers_after_a_cut_does_not_run") {
+    if !in_own_network("quorum::abandoned_requests::what_tcp_delivers_after_a_cut_does_not_run") {
         return;
     }
     let hosts = Hosts::start(4);
