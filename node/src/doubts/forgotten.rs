@@ -33,8 +33,7 @@ pub(super) async fn watch(replicas: &Replicas) {
             let began = UnixMillis(local.now().0.saturating_sub(overdue.as_millis() as u64));
             let since = before.get(node).copied().unwrap_or(began);
             silent_since.insert(node.clone(), since);
-            // In a minority, this node is the one that is absent.
-            if is_absent && 2 * view.living().len() >= view.members().len() {
+            if is_absent {
                 doubt_if_forgotten(replicas, &view, member, since);
             }
         }
@@ -48,9 +47,13 @@ fn overdue(replicas: &Replicas, view: &Arc<ClusterView>, member: u16) -> Duratio
 
 fn doubt_if_forgotten(Replicas { local, .. }: &Replicas, view: &ClusterView, absent: u16, since: UnixMillis) {
     let mut vnodes = view.my_vnodes();
+    // In a minority, this node is the one that is absent.
+    let is_minority =
+        |owners: &[u16]| 2 * owners.iter().filter(|it| view.member(**it).live).count() < owners.len();
     vnodes.retain(|vnode| {
         local.store.newest_dropped(*vnode).is_some_and(|tag| tag.millis() > since)
             && view.owners(*vnode).contains(&absent)
+            && !is_minority(view.owners(*vnode))
             && home(view, *vnode) == view.my_index()
     });
     // A flush drops versions too, but the ring record tells the owner of that.

@@ -5,6 +5,7 @@
 //!
 //! - A listing has gone on without it, so a client may have deleted all that it was shown (`operations/scan/pages.rs`).
 //! - A round has found a key missing, and its edit may rank below a recent value (`coordinator/atomic/unheard.rs`).
+//! - A change of expiry has found nothing on half of the owners, who can run no round (`coordinator/quorum/batch/jobs.rs`).
 //! - The others have forgotten writes that it has missed (`forgotten`).
 //!
 //! `replica/doubts.rs` keeps doubts, and snapshots carry them. This module delivers them, and `resolve` evicts the values in doubt that

@@ -145,6 +145,12 @@ impl LocalReplica {
     }
 }
 
+/// The pattern that only this stored key matches.
+pub(crate) fn pattern_of(key: &[u8]) -> KeyPattern {
+    let glob = Keyspace::name_of(key).iter().flat_map(|byte| [b'\\', *byte]).collect();
+    KeyPattern { keyspace: Keyspace::of(key).index() as u8, glob }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -51,6 +51,7 @@ mod vnodes;
 
 pub(crate) use crate::store::Found;
 pub(crate) use batch::{OnFlash, Wanted};
+pub(crate) use doubts::pattern_of;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;

@@ -5,7 +5,7 @@ use crate::{
     members::recovery::shoal,
     support::cluster::{TestCluster, ask, eventually},
 };
-use shoal_proto::types::Database;
+use shoal_proto::types::{Database, Vnode};
 use std::collections::BTreeSet;
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
@@ -15,13 +15,17 @@ async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) 
     let count = KEYS * replies.split("; ").count();
     eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == count)).await;
     for i in 0..2 {
-        let store = &cluster.node(i).local().store;
-        store.set_max_bytes(1);
-        eventually("the owner has evicted all values", async || cluster.held(i).is_empty()).await;
-        store.set_max_bytes(cluster.nodes[i].config.max_memory);
+        evict_all(&cluster, i).await;
     }
     wait_settled(&cluster, &[0, 1]).await;
     cluster
+}
+
+async fn evict_all(cluster: &TestCluster, node: usize) {
+    let store = &cluster.node(node).local().store;
+    store.set_max_bytes(1);
+    eventually("the owner has evicted all values", async || cluster.held(node).is_empty()).await;
+    store.set_max_bytes(cluster.nodes[node].config.max_memory);
 }
 
 async fn scan(cluster: &TestCluster, node: usize, pattern: &str) -> BTreeSet<String> {
@@ -142,4 +146,37 @@ async fn a_change_holds_although_the_others_have_forgotten_the_versions_of_its_k
     forget_all(&cluster, "second").await;
     restart(&mut cluster, 2).await;
     assert!(!each(&cluster, (2, "ALL"), KEYS, "GET sole-replaced#").await.contains(&"old".into()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_owners_that_have_gone_on_without_each_other_keep_what_both_hold() {
+    let mut cluster = TestCluster::prepare(2, |config| (config.vnodes, config.replicas) = (8, 2));
+    for i in 0..2 {
+        cluster.nodes[i].snapshot = Some(Default::default());
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    check_each(&cluster, (0, "ALL"), KEYS, "SET sole[#] v", "OK").await;
+    evict_all(&cluster, 0).await;
+    check_each(&cluster, (0, "ALL"), KEYS, "SET both# v", "OK").await;
+    cluster.stop_node(1).await;
+    eventually("its link is down", async || cluster.metric(0, "shoal_peers_up") == 0).await;
+    check_each(&cluster, (0, "ONE"), 2, "EXPIRE sole[#] 1", "0").await;
+    assert_eq!(scan(&cluster, 0, "both*").await.len(), KEYS);
+    // What the other half of a split would have left for this owner.
+    (0..8).for_each(|it| cluster.node(0).local().store.doubt(Vnode(it), Some(Box::new(|_, _| true))));
+    cluster.start_node(1).await;
+    let local = cluster.node(1).local();
+    let is_in_doubt = |vnode| {
+        local
+            .store
+            .hashes(vnode, None, 99)
+            .into_iter()
+            .any(|it| local.store.revision(vnode, it).is_some_and(|it| it.1))
+    };
+    eventually("its doubts are resolved", async || {
+        held(&cluster, 1, "sole") == KEYS - 2 && !(0..8).map(Vnode).any(is_in_doubt)
+    })
+    .await;
+    assert_eq!(held(&cluster, 1, "both"), KEYS);
 }

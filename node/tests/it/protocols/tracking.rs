@@ -8,6 +8,7 @@ use crate::{
     },
 };
 use redis::AsyncCommands as _;
+use shoal_proto::types;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Greets in RESP3, and asks to be told of changes.
@@ -290,6 +291,25 @@ async fn what_took_long_is_remembered() {
     type Latest = (String, u64, u64, u64);
     let latest: Vec<Latest> = redis::cmd("LATENCY").arg("LATEST").query_async(&mut redis).await.unwrap();
     assert_eq!((&*latest[0].0, latest[0].2), ("command", *micros / 1_000));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_that_has_missed_a_value_still_reports_its_deletion() {
+    let cluster = TestCluster::start(3).await;
+    let mut client = tracking(&cluster, 0, &[]).await;
+    let (key, value) = (types::Key::new("k").unwrap(), types::Value::new("v").unwrap());
+    for local in [1, 2].map(|i| cluster.node(i).local()) {
+        let (view, tag) =
+            (local.cluster.view(), local.clock.tick(local.now(), types::WriterId::client(7)).unwrap());
+        let entry = types::Entry::live(tag, 0, None, value.clone());
+        local
+            .write(&view, view.vnode_of(b"k").unwrap(), &key, entry, types::Cause::User, local.now())
+            .unwrap();
+    }
+    assert_eq!(client.ask(&[b"GET", b"k"]).await, "$1");
+    assert_eq!(client.line().await, "v");
+    let _: () = ask(&cluster.connect(1).await, "DEL k").await.unwrap();
+    assert_eq!(changed(&mut client).await, ["k"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -30,11 +30,14 @@ use crate::{
     },
     metrics::Operation,
     mutant,
-    replica::item,
+    replica::{item, pattern_of},
 };
 use shoal_commands::program::Call;
 use shoal_membership::hooks::sometimes;
-use shoal_peer::batch::{Change, Touch};
+use shoal_peer::{
+    batch::{Change, Touch},
+    message::{Doubt, TagRange},
+};
 use shoal_proto::types::{Consistency, Entry, Key, KeyEvent, Program, Tag, Value, WriteAnswer};
 use std::sync::Arc;
 
@@ -367,12 +370,7 @@ impl Driver<'_, '_> {
 
     /// Changes the expiry of what its read has `found`.
     fn change_expiry(&mut self, expire: Expire, found: Found) {
-        let owners = self.view().owners(self.request.vnode).len();
-        // The owners that were read may have evicted a value that another one still holds, so a round has to confirm the miss. A
-        // minority cannot run one, and does without it only if no owner has evicted.
-        let answered = usize::from(found.answered);
-        let has_unasked =
-            answered < owners && (2 * answered > owners || self.batch.coordinator.cluster_evicts());
+        let has_unasked = found.version.is_none() && self.needs_round_for_miss(&found);
         let mut touch = match expire.decide(&found, has_unasked, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
             Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),
@@ -397,6 +395,34 @@ impl Driver<'_, '_> {
         self.request.history.keeps_expiry = keeps_expiry;
         self.request.payload = value.filter(|_| expire.reads).map_or(Payload::None, Payload::Value);
         self.write(Writing::new(key, change, false));
+    }
+
+    /// Whether a round has to confirm that a change of expiry has found nothing. An owner that was not heard may hold the only copy.
+    fn needs_round_for_miss(&self, found: &Found) -> bool {
+        let (coordinator, view, vnode) = (self.batch.coordinator, self.view(), self.request.vnode);
+        let (owners, answered) = (view.owners(vnode), usize::from(found.answered));
+        if 2 * answered > owners.len() {
+            return answered < owners.len();
+        }
+        if !coordinator.cluster_evicts() {
+            return false;
+        }
+        // Half of the owners can run no round, but may go on as a listing does. The round of a minority fails.
+        let is_absent =
+            |it: &u16| !coordinator.replicas.lives(view, *it) || !coordinator.replicas.can_ask(view, *it);
+        let absent = Vec::from_iter(owners.iter().copied().filter(is_absent));
+        let is_half = 2 * answered == owners.len() && absent.len() == answered;
+        let Some(through) = is_half.then(|| self.new_stamp(&self.owned_key()).ok()).flatten() else {
+            return true;
+        };
+        for owner in absent {
+            coordinator.replicas.local.keep_doubt(Doubt {
+                owner: view.member(owner).node_id.clone(),
+                keys: Some(pattern_of(self.key())),
+                vnodes: vec![(vnode, TagRange { above: None, through })],
+            });
+        }
+        false
     }
 
     fn new_stamp(&self, key: &Key) -> Result<Tag, CoordinatorError> {
