@@ -56,19 +56,19 @@ impl Expire {
         ))
     }
 
-    /// Decides on what a read has `found`. `has_unasked` says that further owners may hold a value.
+    /// Decides on what a read has `found`. `may_be_elsewhere` says that it has found no value, although an owner may hold one.
     #[inline]
     pub(super) fn decide(
         &self,
         found: &Found,
-        has_unasked: bool,
+        may_be_elsewhere: bool,
         now: UnixMillis,
     ) -> Result<Decision, CoordinatorError> {
         let held = match found.version {
             // The frontend refuses such a value, so its expiry stays.
             _ if found.is_collection && self.reads => return Ok(Decision::Nothing),
             _ if found.is_collection || self.is_conditional() => return Ok(Decision::Atomic),
-            None if has_unasked => return Ok(Decision::Atomic),
+            _ if may_be_elsewhere => return Ok(Decision::Atomic),
             Some(held) if !held.dead && held.ballot().is_some() => return Ok(Decision::Atomic),
             Some(held) if !held.dead => held,
             _ => return Ok(Decision::Nothing),

@@ -180,3 +180,12 @@ async fn two_owners_that_have_gone_on_without_each_other_keep_what_both_hold() {
     .await;
     assert_eq!(held(&cluster, 1, "both"), KEYS);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_expiry_finds_an_edit_that_one_owner_has_just_evicted() {
+    let cluster = start(prepare(NEVER)).await;
+    check_each(&cluster, (0, "ALL"), KEYS, "HSET hash# a 1", "1").await;
+    eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == KEYS)).await;
+    evict_all(&cluster, 0).await;
+    check_each(&cluster, (0, "ONE"), KEYS, "EXPIRE hash# 3600", "1").await;
+}

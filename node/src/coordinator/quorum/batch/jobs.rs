@@ -370,8 +370,8 @@ impl Driver<'_, '_> {
 
     /// Changes the expiry of what its read has `found`.
     fn change_expiry(&mut self, expire: Expire, found: Found) {
-        let has_unasked = found.version.is_none() && self.needs_round_for_miss(&found);
-        let mut touch = match expire.decide(&found, has_unasked, self.batch.now.millis()) {
+        let may_be_elsewhere = !found.is_live() && self.needs_round_for_miss(&found);
+        let mut touch = match expire.decide(&found, may_be_elsewhere, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
             Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),
             // The leader may have a value that this copy lacks so far.
@@ -401,8 +401,14 @@ impl Driver<'_, '_> {
     fn needs_round_for_miss(&self, found: &Found) -> bool {
         let (coordinator, view, vnode) = (self.batch.coordinator, self.view(), self.request.vnode);
         let (owners, answered) = (view.owners(vnode), usize::from(found.answered));
+        // An owner shows the eviction record of an edit as a tombstone, which hides the copies of the others.
+        let may_be_evicted =
+            found.version.is_some_and(|it| it.ballot().is_some()) && coordinator.cluster_evicts();
+        if found.version.is_some() && !may_be_evicted {
+            return false;
+        }
         if 2 * answered > owners.len() {
-            return answered < owners.len();
+            return answered < owners.len() || may_be_evicted;
         }
         if !coordinator.cluster_evicts() {
             return false;
