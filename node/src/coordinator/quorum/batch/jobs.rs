@@ -401,17 +401,16 @@ impl Driver<'_, '_> {
     fn needs_round_for_miss(&self, found: &Found) -> bool {
         let (coordinator, view, vnode) = (self.batch.coordinator, self.view(), self.request.vnode);
         let (owners, answered) = (view.owners(vnode), usize::from(found.answered));
-        // An owner shows the eviction record of an edit as a tombstone, which hides the copies of the others.
-        let may_be_evicted =
-            found.version.is_some_and(|it| it.ballot().is_some()) && coordinator.cluster_evicts();
-        if found.version.is_some() && !may_be_evicted {
-            return false;
-        }
-        if 2 * answered > owners.len() {
-            return answered < owners.len() || may_be_evicted;
-        }
         if !coordinator.cluster_evicts() {
-            return false;
+            // A quorum's promise must not depend on the news that owners evict.
+            return found.version.is_none()
+                && answered < owners.len()
+                && self.request.level.is_quorum(owners.len());
+        }
+        // An owner shows the eviction record of an edit as a tombstone, which hides the copies of the others.
+        let is_unsure = found.version.map_or(answered < owners.len(), |it| it.ballot().is_some());
+        if !is_unsure || 2 * answered > owners.len() {
+            return is_unsure;
         }
         // Half of the owners can run no round, but may go on as a listing does. The round of a minority fails.
         let is_absent =
