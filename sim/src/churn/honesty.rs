@@ -8,6 +8,9 @@ use std::time::Duration;
 
 /// Within so long gossip notices that a node is silent.
 pub(super) const DETECTION: Duration = Duration::from_secs(6);
+/// For so long after a fault the checks may be wrong. It is shorter, because a change of members that has lost its quorum is given up
+/// after about [`DETECTION`], and the checks have to be judged before that.
+const EXEMPT: Duration = Duration::from_millis(5_500);
 
 /// A request at QUORUM that has failed.
 pub(super) struct Failed<'a> {
@@ -29,7 +32,7 @@ impl Honesty {
 
     /// Judges a request as soon as it has failed.
     pub(super) fn judge(&self, failed: &Failed) -> Result<(), Violation> {
-        let is_unnoticed = self.last_fault.is_some_and(|fault| failed.began < fault.plus(DETECTION));
+        let is_unnoticed = self.last_fault.is_some_and(|fault| failed.began < fault.plus(EXEMPT));
         if is_unnoticed || failed.had_quorum.contains(&false) {
             return Ok(());
         }
