@@ -291,8 +291,11 @@ class Quota(Observer):
 
     def look(self) -> None:
         node, prefix = self.cluster.bystander, f"{PREFIX}never:untouched-string:"
-        sizes = ask(node, [key for key in self.judge.keys if key.name.startswith(prefix)], lambda _: "MEMORY USAGE $k")
-        held = sum(it or 0 for it in sizes.values())
+        unread, held = [key for key in self.judge.keys if key.name.startswith(prefix)], 0
+        # One read may miss a key whose only copy is on a late owner. A read through that owner finds it.
+        for reader in node, *self.cluster.members:
+            sizes = ask(reader, unread, lambda _: "MEMORY USAGE $k")
+            unread, held = [key for key in unread if not sizes[key]], held + sum(it or 0 for it in sizes.values())
         # Of a value on flash, only the stub counts.
         least = held // 20 if any("flash" in it for it in self.cluster.flags) else held * 2 // 3
         wait_for("the quota is set", lambda: not node.run("quota", "set", prefix, f"--memory={max(least, 1)}").returncode)
