@@ -1,6 +1,7 @@
 //! What the tracking of clients' copies needs to know about keys.
 
 use super::{Coordinator, Job, RequestOptions};
+use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, Key, NodeId, Version};
 
 impl Coordinator {
@@ -19,14 +20,26 @@ impl Coordinator {
             .then_some(hash)
     }
 
-    /// The other owners that may answer a read of `key`.
-    pub(crate) fn answering_owners(&self, key: &Key) -> Vec<NodeId> {
-        let view = self.cluster.view();
+    /// The other owners of `key`: those that may answer a read now, and those that are down.
+    pub(crate) fn other_owners(&self, key: &Key) -> (Vec<NodeId>, Vec<NodeId>) {
+        let (view, mut answering, mut absent) = (self.cluster.view(), Vec::new(), Vec::new());
         let owners = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owners(vnode));
-        let others = owners.filter(|owner| Some(**owner) != view.my_index());
-        let answering =
-            others.filter(|owner| view.member(**owner).live || self.replicas.can_ask(&view, **owner));
-        answering.map(|owner| view.member(*owner).node_id.clone()).collect()
+        for &owner in owners.filter(|owner| Some(**owner) != view.my_index()) {
+            let list = if self.may_answer(&view, owner) { &mut answering } else { &mut absent };
+            list.push(view.member(owner).node_id.clone());
+        }
+        (answering, absent)
+    }
+
+    /// Whether the member `node` may answer a read now.
+    pub(crate) fn is_back(&self, node: &NodeId) -> bool {
+        let view = self.cluster.view();
+        let index = view.members().iter().position(|member| member.node_id == *node);
+        index.is_some_and(|index| self.may_answer(&view, index as u16))
+    }
+
+    fn may_answer(&self, view: &ClusterView, owner: u16) -> bool {
+        view.member(owner).live || self.replicas.can_ask(view, owner)
     }
 
     /// The newest version of `key` among a quorum; `None` without one.

@@ -1,8 +1,8 @@
 //! Tracks the keys that this node does not own or may lack, through their owners.
 //!
 //! Any owner may answer a read, and may lag behind the others. So all of them track the key before it is read, and the first
-//! report counts. If one does not answer, the key is invalidated right after the read. If one may have forgotten its keys, the
-//! clients that rely on peers drop all copies.
+//! report counts. If one does not answer, the key is invalidated right after the read. If one may have forgotten its keys, or was
+//! down and has returned, the clients that rely on peers drop all copies.
 
 use super::{Tracker, Tracking, sessions::Sessions};
 use crate::{coordinator::Coordinator, limits, runtime_config::RuntimeConfig};
@@ -15,7 +15,7 @@ use shoal_proto::{
     types::{Key, NodeId},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     mem,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -38,6 +38,9 @@ pub(in crate::frontend) struct RemoteTracker {
 struct Owners {
     /// This node's session at each. No read waits for one that has `None`, until it answers a heartbeat.
     sessions: BTreeMap<NodeId, Option<u64>>,
+    /// Those that were down when a key of theirs was tracked. One may return in time to answer the read with the only copy, whose
+    /// expiry nobody would report.
+    absent: BTreeSet<NodeId>,
     epoch: [u64; 4],
 }
 
@@ -52,13 +55,14 @@ impl RemoteTracker {
 
     /// The client may read `keys`, wherever they are, once this has returned.
     pub(in crate::frontend) async fn track(&self, tracking: Arc<Tracking>, keys: Vec<Key>) {
-        self.follow_epoch();
+        self.follow_owners();
         let mut calls = BTreeMap::<NodeId, Vec<Key>>::new();
         for key in &keys {
             self.tracker.reads(&tracking, Some(self.coordinator.tracking_hash(key)), key.as_bytes());
             if self.coordinator.hears_every_change(key).is_none() {
                 tracking.relies_on_peers.store(true, Relaxed);
-                let owners = self.coordinator.answering_owners(key);
+                let (owners, absent) = self.coordinator.other_owners(key);
+                self.owners.lock().absent.extend(absent);
                 if owners.is_empty() {
                     tracking.refuse(key.as_bytes());
                 }
@@ -104,10 +108,13 @@ impl RemoteTracker {
         self.tracker.all().into_iter().filter(|tracking| tracking.relies_on_peers.load(Relaxed))
     }
 
-    /// New owners track nothing.
-    fn follow_epoch(&self) {
-        let epoch = self.coordinator.tracking_epoch();
-        if mem::replace(&mut self.owners.lock().epoch, epoch) != epoch {
+    /// New owners track nothing, and neither do those that were down.
+    fn follow_owners(&self) {
+        let (epoch, mut owners) = (self.coordinator.tracking_epoch(), self.owners.lock());
+        let has_returned = owners.absent.iter().any(|owner| self.coordinator.is_back(owner));
+        if mem::replace(&mut owners.epoch, epoch) != epoch || has_returned {
+            owners.absent.clear();
+            drop(owners);
             self.invalidate(None);
         }
     }
@@ -116,7 +123,7 @@ impl RemoteTracker {
     pub(in crate::frontend) async fn send_heartbeats(&self) {
         loop {
             sleep(copies::HEARTBEAT).await;
-            self.follow_epoch();
+            self.follow_owners();
             let timeout = self.live.request_timeout();
             join_all(self.needed_owners().into_iter().map(|owner| self.call(owner, Vec::new(), timeout)))
                 .await;

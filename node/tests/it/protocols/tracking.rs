@@ -207,6 +207,30 @@ async fn a_gateway_tracks_keys_through_their_owner() {
     assert!(changed(&mut client).await.is_empty(), "any key may have changed");
 }
 
+/// The owner may have returned between the tracking and the read, and have answered with the only copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_was_read_while_an_owner_was_down_is_invalidated_when_it_returns() {
+    let mut cluster = TestCluster::prepare(4, |config| {
+        config.seeds.truncate(3);
+        config.replicas = 3;
+    });
+    for node in 0..4 {
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    let (gateway, owner) = (cluster.node(3), cluster.nodes[2].config.node_id.clone());
+    gateway.unplug([owner].into());
+    eventually("the gateway takes the owner for down", async || {
+        gateway.local().cluster.view().living().len() == 2
+    })
+    .await;
+    let mut client = tracking(&cluster, 3, &[]).await;
+    eventually("the client may keep the key", async || run(&mut client, "GET k").await.is_empty()).await;
+
+    gateway.unplug(BTreeSet::new());
+    assert!(changed(&mut client).await.is_empty(), "any key may have changed");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_noloop_a_client_hears_only_of_the_changes_of_others() {
     let cluster = with_gateway().await;
