@@ -15,6 +15,8 @@ build() {
     git archive "$COMMIT" | tar -x -C "$sources"
     # Without lints and optimization, which take minutes. Like the shipped command, it has no debug assertions.
     export RUSTC_WORKSPACE_WRAPPER='' CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false
+    # Today's build has most of its dependencies. Its own crates have another version, so they replace none of today's.
+    export CARGO_BUILD_BUILD_DIR=$PWD/target
     (cd "$sources" && cargo build --locked --package shoal-node --bin shoal --target-dir target)
     mkdir -p "${COMMAND%/*}"
     mv "$sources/target/debug/shoal" "$COMMAND"
