@@ -179,7 +179,7 @@ impl Model for Rule {
 
 #[test]
 fn no_write_is_lost_and_no_deleted_value_returns() {
-    assert_kept("absence", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("absence", &Without::<Sentence>(None));
 }
 
 #[test]

@@ -136,7 +136,7 @@ impl Model for Rule {
 
 #[test]
 fn no_lease_outlasts_a_cut_off() {
-    assert_kept("cut-off", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("cut-off", &Without::<Sentence>(None));
 }
 
 #[test]

@@ -153,7 +153,7 @@ impl Model for Without<Sentence> {
 
 #[test]
 fn a_change_of_leader_loses_only_what_has_not_left_a_frozen_one() {
-    assert_kept("leader lease", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("leader lease", &Without::<Sentence>(None));
 }
 
 #[test]

@@ -165,7 +165,7 @@ fn edit(base: Version, ballot: u8, floor: u8) -> Version {
 
 #[test]
 fn a_leader_that_returns_leaves_one_history() {
-    assert_kept("leader's tail", &Tail(Without(None), None), 1_000_000);
+    assert_kept("leader's tail", &Tail(Without(None), None));
 }
 
 #[test]

@@ -1,20 +1,23 @@
-//! Pure: models of one rule each, small enough for [`model`] to try out everything that can happen.
+//! Pure: models of one rule each, small enough for [`model`] to search their states.
 //!
 //! They are a package of their own because only they need an optimized build for their tests.
 //!
-//! Ordinary tests visit up to 100,000 states of each scenario. Others leave out each sentence of the rules and demand a
-//! counterexample. A new sentence is a `Sentence`, the place that heeds it, and a line of `NEEDED` in `tests.rs`. A longer
+//! Ordinary tests meet all states of a scenario, or as many as `bounded.rs` lists for it. Others leave out each sentence of the
+//! rules and demand a counterexample.
+//! A new sentence is a `Sentence`, the place that heeds it, and a line of `NEEDED` in `tests.rs`. A longer
 //! search:
 //!
 //! ```text
 //! SHOAL_MODEL_STATES=8000000 SHOAL_MODEL_WALKS=1000000 cargo test --release -p shoal-models watermark -- --nocapture
 //! ```
 //!
-//! They try every state nearest first, and print the shortest way to a broken promise.
+//! They try states nearest first, and print the shortest way to a broken promise.
 
 #[cfg(test)]
 mod absence;
 pub mod atomic;
+#[cfg(test)]
+mod bounded;
 #[cfg(test)]
 mod cut_off;
 pub mod handover;

@@ -151,7 +151,7 @@ impl Model for Rule {
 
 #[test]
 fn the_plan_tells_every_loss_and_the_old_cluster_stays_out() {
-    assert_kept("recovery", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("recovery", &Without::<Sentence>(None));
 }
 
 #[test]

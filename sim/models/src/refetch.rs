@@ -222,7 +222,7 @@ impl Model for Without<Sentence> {
 
 #[test]
 fn a_refetch_brings_no_old_value_back() {
-    assert_kept("refetch", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("refetch", &Without::<Sentence>(None));
 }
 
 #[test]

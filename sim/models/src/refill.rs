@@ -193,7 +193,7 @@ impl Model for Rule {
 
 #[test]
 fn a_quorum_holds_every_acknowledged_version_after_each_refill() {
-    assert_kept("refill", &Without::<Sentence>(None), 1_000_000);
+    assert_kept("refill", &Without::<Sentence>(None));
 }
 
 #[test]

@@ -110,7 +110,7 @@ impl Model for Without<Sentence> {
 
 #[test]
 fn no_write_is_lost_and_no_deleted_value_stays() {
-    assert_kept("rollback", &Without::<Sentence>(None), 10_000);
+    assert_kept("rollback", &Without::<Sentence>(None));
 }
 
 #[test]

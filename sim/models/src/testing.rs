@@ -1,11 +1,17 @@
 //! What the tests of all models share.
 
-use crate::model::{Model, exhaustive};
+use crate::{
+    bounded::BOUNDED,
+    model::{Model, exhaustive},
+};
 use std::{
     env, fmt,
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
     thread,
 };
+
+/// A scenario that is not listed as bounded must finish within so many states.
+const MOST_STATES: usize = 1_000_000;
 
 /// A rule without one of its sentences, or the whole of it.
 pub(crate) struct Without<S>(pub(crate) Option<S>);
@@ -32,15 +38,31 @@ pub(crate) fn side_by_side<T: Send>(cases: impl Iterator<Item = T>, check: impl 
     thread::scope(|scope| cases.for_each(|case| drop(scope.spawn(move || check(case)))));
 }
 
-/// No promise is broken in all states there are, or in the first `limit`.
-pub(crate) fn assert_kept<M: Model>(name: &str, model: &M, limit: usize) {
-    let search = exhaustive(model, limit);
+/// No promise is broken in all states there are, or in as many as [`BOUNDED`] lists for the scenario.
+pub(crate) fn assert_kept<M: Model>(name: &str, model: &M) {
+    let bound = BOUNDED.iter().find(|(listed, _)| *listed == name).map(|(_, states)| *states);
+    let search = exhaustive(model, asked_for("SHOAL_MODEL_STATES", bound.unwrap_or(MOST_STATES)));
     let all = if search.complete { ", all there are" } else { "" };
     println!("{name}: {} states{all}, {} steps away at most", search.states, search.depth);
     if let Some(found) = search.found {
         panic!("{name}: {found}");
     }
-    assert!(search.complete || search.states >= limit, "{name}: {} states", search.states);
+    if let Err(why) = check_extent(search.states, search.complete, bound) {
+        panic!("{name}: {why}");
+    }
+}
+
+/// Whether a search that has met so many `states` has gone as far as the list says.
+fn check_extent(states: usize, is_complete: bool, bound: Option<usize>) -> Result<(), String> {
+    match bound {
+        None if !is_complete => {
+            Err(format!("{states} states are not all: make it smaller, or list it in BOUNDED"))
+        }
+        Some(bound) if is_complete && states <= bound => {
+            Err(format!("{states} states are all: take it out of BOUNDED"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A promise is broken `without` a sentence of the rule. The same steps, as far as they can happen, do no harm under the `whole`.
@@ -56,4 +78,11 @@ pub(crate) fn assert_needed<M: Model>(sentence: impl fmt::Debug, name: &str, wit
             panic!("{sentence:?} at {step:?}: {broken}");
         }
     }
+}
+
+#[test]
+fn a_search_finishes_exactly_if_it_is_not_listed() {
+    assert!(check_extent(10, true, None).is_ok() && check_extent(10, false, Some(10)).is_ok());
+    assert!(check_extent(10, false, None).is_err() && check_extent(9, true, Some(10)).is_err());
+    assert!(check_extent(11, true, Some(10)).is_ok(), "a longer search by hand may finish");
 }

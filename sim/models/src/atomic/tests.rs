@@ -8,14 +8,11 @@ use crate::{
     testing::{asked_for, assert_kept, assert_needed},
 };
 
-/// What every change is checked with; `SHOAL_MODEL_STATES` asks for more.
-const STATES: usize = 40_000;
-
 #[test]
 fn every_operation_happens_once_at_one_moment() {
     for scenario in scenario::ALL {
         let world = World { rule: Rule::default(), scenario };
-        assert_kept(scenario.name, &world, asked_for("SHOAL_MODEL_STATES", STATES));
+        assert_kept(&format!("atomic: {}", scenario.name), &world);
     }
 }
 

@@ -3,16 +3,13 @@ use super::{
     scenario::{self, Scenario},
     state::World,
 };
-use crate::testing::{asked_for, assert_kept, assert_needed};
-
-/// What every change is checked with; `SHOAL_MODEL_STATES` asks for more.
-const STATES: usize = 100_000;
+use crate::testing::{assert_kept, assert_needed};
 
 #[test]
 fn nothing_that_clients_were_told_of_is_missed_while_owners_change() {
     for scenario in scenario::ALL {
         let world = World { rule: Rule::default(), scenario };
-        assert_kept(scenario.name, &world, asked_for("SHOAL_MODEL_STATES", STATES));
+        assert_kept(&format!("handover: {}", scenario.name), &world);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
 fn regions_converge_and_never_go_back() {
     for scenario in scenario::ALL {
         let world = World { rule: Rule::default(), scenario };
-        assert_kept(scenario.name, &world, asked_for("SHOAL_MODEL_STATES", 50_000));
+        assert_kept(&format!("regions: {}", scenario.name), &world);
         let walks = asked_for("SHOAL_MODEL_WALKS", 2_000) as u64;
         assert_eq!(random(&world, 1, walks, 50).found, None, "{}", scenario.name);
     }

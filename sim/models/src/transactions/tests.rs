@@ -36,7 +36,7 @@ const SCENARIOS: [(&str, World); 9] = [
 #[test]
 fn a_transaction_takes_effect_whole_or_not_at_all() {
     side_by_side(SCENARIOS.into_iter(), |(name, world)| {
-        assert_kept(name, &world, asked_for("SHOAL_MODEL_STATES", 50_000));
+        assert_kept(&format!("transactions: {name}"), &world);
         let walks = asked_for("SHOAL_MODEL_WALKS", 1_000) as u64;
         assert_eq!(random(&world, 1, walks, 50).found, None, "{name}");
     });

@@ -5,7 +5,7 @@ use super::{
     search::{Promises, Question},
 };
 use crate::{
-    model::{exhaustive, random},
+    model::random,
     testing::{asked_for, assert_kept, assert_needed, side_by_side},
 };
 
@@ -19,16 +19,9 @@ fn any_in(scenario: &Scenario) -> Question<'_> {
 }
 
 #[test]
-fn nothing_that_can_happen_to_a_value_and_its_deletion_breaks_a_promise() {
-    let search = exhaustive(&any_in(&scenario::DELETION), 1_000_000);
-    assert!(search.complete && search.states > 10_000, "{search:?}");
-    assert_eq!(search.found, None);
-}
-
-#[test]
 fn no_promise_is_broken_in_any_scenario() {
     for scenario in scenario::ALL {
-        assert_kept(scenario.name, &any_in(&scenario), asked_for("SHOAL_MODEL_STATES", 100_000));
+        assert_kept(&format!("watermark: {}", scenario.name), &any_in(&scenario));
     }
 }
 

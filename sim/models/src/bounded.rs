@@ -1,0 +1,30 @@
+//! The scenarios that are too large to search to their end.
+
+/// Each with the count of states that its test meets, nearest first. None finishes within 600,000.
+pub(crate) const BOUNDED: &[(&str, usize)] = &[
+    ("atomic: undecided edits are copied", 40_000),
+    ("atomic: a lock expires by three clocks", 40_000),
+    ("atomic: edits while a tombstone is dropped", 40_000),
+    ("atomic: edits while the tombstone of an edit is dropped", 40_000),
+    ("atomic: edits while an owner is replaced", 40_000),
+    ("atomic: a repeat while receipts are dropped", 40_000),
+    ("handover: one owner is replaced", 100_000),
+    ("handover: the change is given up once", 100_000),
+    ("handover: two owners are replaced at once", 100_000),
+    ("handover: all owners are replaced at once", 100_000),
+    ("handover: three owners become one", 100_000),
+    ("handover: five owners become three", 100_000),
+    ("handover: five owners become two at once, of whom one is new", 100_000),
+    ("handover: four owners become one at once", 100_000),
+    ("regions: a deleted key is written again", 50_000),
+    ("regions: a third region only receives", 50_000),
+    ("regions: three regions write", 50_000),
+    ("transactions: one of five restarts", 50_000),
+    ("transactions: five owners", 50_000),
+    ("watermark: two bounds", 100_000),
+    ("watermark: restart", 100_000),
+    ("watermark: touch of a newer value", 100_000),
+    ("watermark: renewal", 100_000),
+    ("watermark: expiry", 100_000),
+    ("watermark: retag", 100_000),
+];
