@@ -1,6 +1,7 @@
 //! What the simulation sees of the product and does to it. Compiled in under `--cfg madsim` alone; in any other
-//! build every hook is empty. Deliberate bugs also need `--cfg shoal_mutants`.
+//! build every hook is empty, except that debug builds check invariants. Deliberate bugs also need `--cfg shoal_mutants`.
 //!
+//! - `always` states an invariant.
 //! - [`sometimes`](fn@sometimes) tells that a situation has come about which runs must meet somewhere.
 //! - [`buggify`](fn@buggify), [`stall`] and [`crash_point`] misbehave as networks and machines do.
 //! - `wired` gives the links between nodes a bandwidth, queues and an MTU.
@@ -9,12 +10,15 @@
 //!
 //! They act on a whole process, which runs one seed.
 
+mod always;
 mod buggify;
 pub mod mutant;
 mod sometimes;
 mod wire;
 mod witness;
 
+#[doc(hidden)]
+pub use always::always;
 pub use buggify::{buggify, crash_point, stall};
 pub use sometimes::{SITUATIONS, sometimes};
 #[doc(hidden)]

@@ -4,8 +4,7 @@
 #[cfg(shoal_mutants)]
 #[must_use]
 pub fn active(name: &str) -> bool {
-    static CHOSEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
-    CHOSEN.get_or_init(|| std::env::var("SHOAL_MUTANT").ok()).as_deref() == Some(name)
+    chosen() == Some(name)
 }
 
 /// Whether the deliberate bug `name` is switched on. Always false in production builds.
@@ -14,6 +13,23 @@ pub fn active(name: &str) -> bool {
 #[must_use]
 pub fn active(_name: &str) -> bool {
     false
+}
+
+#[inline]
+pub(super) fn is_any_active() -> bool {
+    chosen().is_some()
+}
+
+#[cfg(shoal_mutants)]
+fn chosen() -> Option<&'static str> {
+    static CHOSEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
+    CHOSEN.get_or_init(|| std::env::var("SHOAL_MUTANT").ok()).as_deref()
+}
+
+#[cfg(not(shoal_mutants))]
+#[inline]
+fn chosen() -> Option<&'static str> {
+    None
 }
 
 /// The deliberate bug of a later start that displaces and ends a living one. Gossip and the peer handshake both stand against it.

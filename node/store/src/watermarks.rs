@@ -2,6 +2,7 @@
 
 use super::digest::Bucket;
 use prefetch_index::prefetch_index;
+use shoal_membership::hooks::always;
 use shoal_proto::types::{Tag, Vnode};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -38,6 +39,17 @@ struct Mark {
     dropped: AtomicU64,
 }
 
+impl Mark {
+    #[inline]
+    fn read(&self) -> Watermarks {
+        let read = |bits: &AtomicU64| Tag::from_bits(bits.load(Ordering::Acquire));
+        // The lowest first, so that none is read to be above the next.
+        let settled = read(&self.settled);
+        let confirmed = read(&self.confirmed);
+        Watermarks { sealed: read(&self.sealed), confirmed, settled }
+    }
+}
+
 impl Marks {
     pub(super) fn new(vnodes: u16) -> Self {
         let vnodes = (0..vnodes).map(|_| Mark::default()).collect();
@@ -51,11 +63,12 @@ impl Marks {
 
     pub(super) fn of(&self, vnode: Vnode) -> Watermarks {
         let Some(mark) = self.mark(vnode) else { return Watermarks::default() };
-        let read = |bits: &AtomicU64| Tag::from_bits(bits.load(Ordering::Acquire));
-        // The lowest first, so that none is read to be above the next.
-        let settled = read(&mark.settled);
-        let confirmed = read(&mark.confirmed);
-        Watermarks { sealed: read(&mark.sealed), confirmed, settled }
+        let marks = mark.read();
+        // A reset may come between the loads of one reading, but not of the next one too.
+        always("what is settled is confirmed, and what is confirmed is sealed", || {
+            [marks, mark.read()].iter().any(|it| it.settled <= it.confirmed && it.confirmed <= it.sealed)
+        });
+        marks
     }
 
     #[inline]
@@ -91,6 +104,7 @@ impl Marks {
         let through = through.to_bits().min(mark.confirmed.load(Ordering::Acquire));
         let closed = bucket.last_closed(Tag::from_bits(through)?)?;
         let end = bucket.end(closed).to_bits();
+        always("an owner settles no further than all have confirmed", || end <= through);
         let rose = mark.settled.fetch_max(end, Ordering::AcqRel) < end;
         rose.then(|| {
             self.settlings.fetch_add(1, Ordering::AcqRel);

@@ -30,7 +30,7 @@ use crate::{
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
     ClusterView,
-    hooks::{crash_point, sometimes},
+    hooks::{always, crash_point, sometimes},
 };
 use shoal_peer::{
     batch::{Guess, fence},
@@ -357,7 +357,8 @@ impl Driver {
             self.hedge = Some(self.elapsed() + HEDGE_EVERY);
         }
         let vnode = flight.round.terms.vnode;
-        *self.flight(vnode) = Some(flight);
+        let earlier = self.flight(vnode).replace(flight);
+        always("a leader has one round of a vnode at a time", || earlier.is_none());
     }
 
     fn fail(&mut self, Flight { mut round, operations, .. }: Flight, failure: Failure) {
@@ -694,6 +695,9 @@ impl Driver {
             promised.iter().for_each(|promised| local.clock.observe(promised.tag));
             local.clock.tick(self.now.millis.max(issued), writer)
         })?;
+        always("a new ballot beats the leader's promise", || {
+            promised.is_none_or(|it| it.tag.ticks() < tag.ticks())
+        });
         self.ballot = Some(tag);
         Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
     }

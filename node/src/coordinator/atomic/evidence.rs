@@ -6,6 +6,7 @@ use crate::{
     replica::{COMMITTED_KEY, is_large_output, precedes},
 };
 use shoal_commands::program;
+use shoal_membership::hooks::always;
 use shoal_peer::round::{Promise, TransactionState};
 use shoal_proto::types::{
     CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Receipt, Setback, Tag,
@@ -70,6 +71,7 @@ pub(super) const UNKNOWN: Decision = Decision::Failed { why: Setback::Unknown, m
 impl Evidence {
     /// Adds the promise of another owner. A leader that has never evicted may have missed the value that this one has evicted.
     pub(super) fn add(&mut self, owner: u16, promise: Promise) {
+        always("a round has one promise of each owner", || self.promise(owner).is_none());
         self.may_have_evicted |= promise.copies.iter().flatten().any(|copy| copy.is_evicted);
         self.promises.push((owner, promise));
     }

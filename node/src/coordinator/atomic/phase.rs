@@ -1,6 +1,7 @@
 //! Pure: the terms of a round, and where its owners stand in one phase.
 
 use crate::coordinator::quorum::Goal;
+use shoal_membership::hooks::always;
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, Owners, Setback, Vnode};
 use std::time::Duration;
 
@@ -108,6 +109,9 @@ impl Phase {
     /// The first owner that is to be asked now.
     pub(super) fn ask_if(&mut self, is_due: impl Fn(u16) -> bool) -> Option<u16> {
         let owner = self.unasked.remove(self.unasked.iter().position(|owner| is_due(*owner))?);
+        always("a phase asks no owner that it awaits or has counted", || {
+            !self.awaited.contains(&owner) && !self.accepted.contains(&owner)
+        });
         self.awaited.push(owner);
         Some(owner)
     }

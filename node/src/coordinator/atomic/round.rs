@@ -25,7 +25,7 @@ use crate::{
     limits, mutant,
     replica::{ReplicaError, accept_bytes},
 };
-use shoal_membership::hooks::sometimes;
+use shoal_membership::hooks::{always, sometimes};
 use shoal_peer::{
     batch::{Guess, RoundMessage},
     round::{AcceptKind, RoundAnswer, RoundResult},
@@ -163,6 +163,11 @@ impl Round {
     }
 
     fn at(terms: Terms, stage: Stage, phase: Phase, kind: Kind) -> Self {
+        always("the leader of a round is an owner", || terms.goal.targets.contains(&terms.me));
+        always("a round needs a majority of each set of owners", || {
+            let quorums = &terms.goal.quorums;
+            !quorums.is_empty() && quorums.iter().all(|(owners, required)| 2 * required > owners.len())
+        });
         let (repeats, decided) = (Vec::new(), Decided::default());
         Self { terms, repeats, stage, phase, decided, has_edited: false, kind, cleared: None }
     }
@@ -248,6 +253,7 @@ impl Round {
     /// Takes the outcome of a message that it [awaits](Self::awaits).
     pub(super) fn hear(&mut self, owner: u16, outcome: RoundResult, now: Duration) {
         let Self { terms, phase, .. } = self;
+        always("a round hears only an owner that it awaits", || phase.awaited.contains(&owner));
         phase.awaited.retain(|other| *other != owner);
         (phase.is_silent, phase.wake) = (false, terms.wake(now));
         let is_full = matches!(outcome, Ok(RoundAnswer::Refused(Refusal::Full)));
@@ -292,6 +298,7 @@ impl Round {
 
     /// Takes the result of [`Step::Run`]; `None` if there is none.
     pub(super) fn propose(&mut self, proposal: Option<Proposal>, now: Duration) {
+        always("a round runs its operations once", || matches!(self.stage, Stage::Run(_)));
         let Some(Proposal {
             bases,
             edits,
@@ -453,7 +460,7 @@ impl Round {
     /// commits at once, and the leader after it.
     fn accept(&mut self, now: Duration) -> Option<Step> {
         let is_staged_alone = self.is_transaction() && self.terms.takes_two();
-        let Self { terms, phase, stage, .. } = self;
+        let Self { terms, phase, stage, has_edited, .. } = self;
         let (Stage::Spread(offer, _) | Stage::Staging(offer, _) | Stage::Accept(offer)) = &*stage else {
             return None;
         };
@@ -466,6 +473,9 @@ impl Round {
         let is_due =
             |owner| if owner == terms.me { !commits_last || is_decided } else { commits_last || has_own };
         if let Some(owner) = phase.ask_if(is_due) {
+            always("a round is in doubt before its edits leave the leader", || {
+                *has_edited || owner == terms.me || matches!(stage, Stage::Spread(..))
+            });
             let lags = phase.lagging.contains(&owner);
             return Some(Step::Send(
                 owner,
@@ -509,6 +519,10 @@ impl Round {
     }
 
     fn end(&mut self, result: Result<(), Setback>) -> Step {
+        always("a quorum has accepted the edits that a round decides", || {
+            let has_quorum = self.terms.goal.is_met(|owner| self.phase.accepted.contains(&owner));
+            has_quorum || result.is_err() || self.decided.edits.is_none()
+        });
         let others = self.terms.goal.targets.len() - 1;
         // Only the leader holds it, and gives it up.
         let is_refused = self.terms.takes_two() && self.kind == Kind::Transaction { full: others };

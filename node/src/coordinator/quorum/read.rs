@@ -16,7 +16,7 @@
 
 use super::{Places, first_places, mutants};
 use crate::mutant;
-use shoal_membership::hooks::sometimes;
+use shoal_membership::hooks::{always, sometimes};
 use shoal_peer::batch::{Answer, Held};
 use shoal_proto::types::{Consistency, ReadAnswer, Tag, UnixMillis, Version};
 
@@ -229,6 +229,7 @@ impl Read {
     /// Notes that the owner at `place` is being asked. Returns whether for the payload, too.
     #[inline]
     pub(super) fn ask(&mut self, place: usize, is_hedge: bool) -> bool {
+        always("a read asks each owner that it can reach once", || self.candidates() & 1 << place != 0);
         let may_do_without = self.compares() && self.answered != 0 && !self.lacks_payload();
         let is_owed = self.compares() && self.owing != 0 && !is_hedge;
         let with_payload =
@@ -266,6 +267,9 @@ impl Read {
     /// Counts an answer. Returns whether the payload that came with it is the one to keep.
     #[inline]
     pub(super) fn count(&mut self, place: usize, vote: &Vote, has_payload: bool) -> bool {
+        always("a read counts one answer of each owner that it has asked", || {
+            self.asked & !self.answered & 1 << place != 0
+        });
         self.fail(place);
         // A rebuilding owner's silence proves nothing, but at ONE a value that it has is a value.
         if !vote.is_trusted && (self.terms.required > 1 || vote.version.is_none()) {
@@ -452,6 +456,12 @@ impl Read {
     #[inline]
     fn conclude(&self, now: UnixMillis) -> Step {
         let Terms { owners, required, is_binding, is_moving, .. } = self.terms;
+        always("only owners that have answered count as holders, and only holders vouch for an edit", || {
+            (self.holders | self.evicting) & !self.answered == 0 && self.accepted & !self.holders == 0
+        });
+        always("no rebuilding owner is part of a read quorum", || {
+            required <= 1 || self.answered == self.trusted
+        });
         if self.answered() < self.needed() || (self.is_late && self.lacks_payload()) {
             return Step::TimedOut;
         }

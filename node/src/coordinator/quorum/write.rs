@@ -5,6 +5,7 @@ use crate::{
     mutant,
     replica::{ReplicaError, ReplicaResult},
 };
+use shoal_membership::hooks::always;
 use shoal_proto::types::{Refusal, ReplicaAnswer, Version, WriteAnswer};
 
 /// What became of a write.
@@ -156,6 +157,9 @@ impl Write {
 
     #[inline]
     pub(super) fn next(&self) -> Step {
+        always("a write is stored exactly if its quorums have it", || {
+            self.is_stored == self.quorums.are_met(self.stored)
+        });
         let lingers = |is_open: bool| is_open && !self.is_concluded && self.unheard != 0;
         if self.is_stored() {
             if lingers(self.unheard & self.leader != 0) {
@@ -168,6 +172,9 @@ impl Write {
             return Step::Wait;
         }
         let is_taken = self.stored != 0 || self.outcome.hinted;
+        always("no owner has stored a write that it has refused for good", || {
+            self.stored & (self.full | self.sealed) == 0
+        });
         // Only what every owner has refused, and none has met before, can never take effect.
         let maybe = |refusing: Places| self.is_repeat || refusing != self.quorums.targets();
         Step::Failed(match &self.invalid {
@@ -199,6 +206,7 @@ impl Write {
 
     #[inline]
     fn note_stored(&mut self, owner: Places) {
+        always("a write counts only its targets", || owner & self.quorums.targets() != 0);
         self.stored |= owner;
         self.is_stored = self.is_stored || self.quorums.are_met(self.stored);
     }

@@ -1,6 +1,7 @@
 //! Pure: the leases that one owner has granted.
 
 use crate::mutant;
+use shoal_membership::hooks::always;
 use shoal_proto::types::{LeaseAnswer, LeaseToken, Tag, UnixMillis, Vnode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,6 +142,7 @@ impl Table {
         self.remove(place);
         self.by_expiry.insert((lease.until, place));
         self.leases.insert(place, lease);
+        always("each load lease has one expiry", || self.by_expiry.len() == self.leases.len());
     }
 
     fn remove(&mut self, place: Place) {

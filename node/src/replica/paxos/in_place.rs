@@ -9,7 +9,7 @@ use crate::{
     replica::local::{has_sole_owner, owns},
     store::{Found, Sight},
 };
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, hooks::always};
 use shoal_peer::batch::Edits;
 use shoal_proto::types::{
     Accept, Decision, EditBallot, Entry, Key, Receipt, Refusal, Setback, Tag, Trust, UnixMillis, Vnode,
@@ -143,6 +143,12 @@ impl Acceptor<'_> {
                 let (key, edit, receipt) = (key.clone(), edit.clone(), kept.take());
                 Unconfirmed { ballot: ballot.tag, key, edit, replaced, receipt, missed_by: Vec::new() }
             }));
+        always("an edit in place has the ballot that is promised for it", || {
+            edits.iter().all(|(_, edit)| edit.rank().ballot() == Some(ballot.tag))
+        });
+        always("a leader can take back each edit, and a sole owner keeps no tail", || {
+            tail.len() == if term.is_some() { edits.len() } else { 0 }
+        });
         let _agreeing = self.lanes.agreeing(vnode);
         if !self.local.cluster.is_newest(view) {
             return None;
@@ -153,7 +159,8 @@ impl Acceptor<'_> {
         }
         // The owner before it may have left a transaction, which only a round finishes.
         promises.transactions.unfinished(vnode).is_none().then(|| promises.promise(vnode, ballot).ok())??;
-        if term.is_some() {
+        if let Some(term) = term {
+            always("an edit in place follows the claim of its term", || term.claim < ballot.tag);
             promises.transactions.clear(vnode, ballot.tag);
         }
         drop(promises);

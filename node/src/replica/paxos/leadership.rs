@@ -2,6 +2,7 @@
 
 use super::{Acceptor, LeaderLease, Term};
 use crate::{mutant, replica::batch::admits};
+use shoal_membership::hooks::always;
 use shoal_peer::message::{Claim, Grant, KeepLeading, Lead, Resign};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};
 
@@ -59,6 +60,12 @@ impl Acceptor<'_> {
 
     /// Begins or ends that term.
     pub(crate) fn set_term(&self, vnode: Vnode, term: Option<Term>) {
+        always("a leader has promised its own claim", || {
+            term.map(|it| it.claim) <= self.promised(vnode).map(|it| it.tag)
+        });
+        always("a term doubts all edits from before its claim", || {
+            term.is_none_or(|it| it.claim < it.doubted)
+        });
         *self.lanes.promises(vnode).term_mut(vnode) = term;
     }
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::mutant;
 use prefetch_index::prefetch_index;
+use shoal_membership::hooks::always;
 use shoal_peer::round::Promise;
 use shoal_proto::types::{Accept, EditBallot, OperationNumber, Prepare, Receipt, Tag, UnixMillis, Vnode};
 use smallvec::SmallVec;
@@ -117,7 +118,8 @@ impl Promises {
                 return Err(promised);
             }
         }
-        self.raise(vnode, ballot);
+        let promised = self.raise(vnode, ballot);
+        always("no ballot is promised under an earlier promise", || promised == ballot);
         self.of(vnode).note_round(ballot.tag);
         Ok(())
     }
@@ -200,6 +202,10 @@ impl Promises {
         if is_duplicate || mutant::active("keep_no_receipts") {
             return 0;
         }
+        always("receipts ascend by ballot", || {
+            let last = self.get(vnode).and_then(|state| state.receipts.back());
+            last.is_none_or(|place| self.log.head(*place).0 < ballot)
+        });
         for receipt in &accept.receipts {
             let place = self.log.push(vnode, ballot, rest_of(receipt).as_ref().unwrap_or(receipt));
             let state = self.of(vnode);
@@ -316,11 +322,14 @@ impl Promises {
 impl VnodePromises {
     fn note_round(&mut self, ballot: Tag) {
         let before = self.round.replace(ballot);
+        always("an owner takes part in rounds in the order of their ballots", || before <= Some(ballot));
+        always("no round lies above the promise", || self.promised.is_some_and(|it| ballot <= it.tag));
         self.rival_round = before.filter(|it| it.writer() != ballot.writer()).or(self.rival_round);
     }
 
     /// The log has dropped its oldest receipt, which has this ballot.
     fn drop_oldest(&mut self, ballot: Tag) {
+        always("a vnode lists each of its receipts in the log", || !self.receipts.is_empty());
         self.receipts.pop_front();
         if self.receipts.len() < self.receipts.capacity() / 4 {
             self.receipts.shrink_to(self.receipts.len() * 2);

@@ -4,6 +4,7 @@
 //! all edits before it, too. Until then the leader keeps what the edit has replaced, so that it can take the edit back.
 
 use crate::{limits, store::Found};
+use shoal_membership::hooks::always;
 use shoal_proto::types::{Entry, Key, NodeId, Receipt, Tag, UnixMillis, Value, Vnode};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -63,6 +64,12 @@ impl Unconfirmed {
     }
 }
 
+impl Tail {
+    fn weight(&self) -> usize {
+        self.edits.iter().map(Unconfirmed::weight).chain(self.refused.iter().map(weight_of)).sum()
+    }
+}
+
 impl Tails {
     /// The first and the last ballot of a tail that has edits.
     #[inline]
@@ -105,7 +112,12 @@ impl Tails {
     #[inline]
     pub(super) fn push(&mut self, vnode: Vnode, edit: Unconfirmed) {
         self.weight += edit.weight();
-        self.of(vnode).edits.push_back(edit);
+        let tail = self.of(vnode);
+        always("a tail ascends by ballot", || {
+            tail.edits.back().is_none_or(|last| last.ballot <= edit.ballot)
+        });
+        always("a tail takes no edits during its sync", || !tail.is_closed);
+        tail.edits.push_back(edit);
     }
 
     /// Takes out the oldest edit, unless its ballot lies above `through`.
@@ -150,6 +162,9 @@ impl Tails {
         tail.is_closed = !tail.edits.is_empty();
         let refused = mem::take(&mut tail.refused);
         self.weight -= refused.iter().map(weight_of).sum::<usize>();
+        always("tails weigh as much as their edits and refused keys", || {
+            self.weight == self.each.iter().map(Tail::weight).sum::<usize>()
+        });
         refused
     }
 
@@ -198,5 +213,14 @@ mod tests {
         assert!(!tails.is_stuck(VNODE, UnixMillis(200)) && tails.is_stuck(VNODE, UnixMillis(201)));
         assert!(tails.pop(VNODE, Tag::FIRST).is_some() && tails.pop(VNODE, Tag::FIRST).is_none());
         assert!(tails.has_room_for(&[edit(1)]));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "broken invariant: a tail ascends by ballot")]
+    fn an_edit_out_of_order_breaks_an_invariant() {
+        let mut tails = Tails::default();
+        tails.push(VNODE, edit(2));
+        tails.push(VNODE, edit(1));
     }
 }

@@ -14,6 +14,7 @@
 //! new transaction, but takes one that is being finished.
 
 use prefetch_index::prefetch_index;
+use shoal_membership::hooks::always;
 use shoal_peer::round::TransactionState;
 use shoal_proto::types::{Accept, Tag, Vnode};
 use std::{collections::BTreeMap, sync::Arc};
@@ -58,6 +59,9 @@ impl Transactions {
 
     /// What a promise says of `vnode`.
     pub(super) fn last(&self, vnode: Vnode) -> (Tag, TransactionState) {
+        always("no unfinished transaction is cleared", || {
+            self.unfinished(vnode).is_none_or(|it| self.cleared(vnode) < Some(it.accept.ballot.tag))
+        });
         match self.unfinished(vnode).map(Unfinished::progress) {
             Some((ballot, true)) => (ballot, TransactionState::Committed),
             Some((ballot, false)) => (ballot, TransactionState::Staged),

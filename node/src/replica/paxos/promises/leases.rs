@@ -5,6 +5,7 @@
 
 use super::Promises;
 use crate::{mutant, replica::LeaderLease};
+use shoal_membership::hooks::always;
 use shoal_peer::message::{Claim, Grant};
 use shoal_proto::types::{EditBallot, Tag, UnixMillis, Vnode};
 use std::time::Duration;
@@ -62,6 +63,9 @@ impl Promises {
         if let Some(lease) = lease {
             self.of(vnode).granted = Some(Granted { claim: ballot, lease: lease.clone() });
         }
+        always("a grant shuts out the edits of earlier leaders", || {
+            self.get(vnode).is_some_and(|it| it.served >= Some(ballot))
+        });
         Grant::Granted
     }
 
@@ -114,6 +118,7 @@ impl Promises {
     #[inline]
     pub(in crate::replica::paxos) fn term(&mut self, vnode: Vnode, at: UnixMillis) -> Option<Term> {
         let (term, leases) = self.get(vnode).and_then(|state| Some((state.term?, &state.leases)))?;
+        always("a term has the lease of another owner", || !leases.is_empty());
         // With this node, half of the others make a quorum.
         let has_quorum = 2 * leases.iter().filter(|lease| at < lease.until()).count() >= leases.len();
         ((has_quorum && !self.has_rival(vnode, term.claim)) || mutant::active("outlive_leader_lease"))
