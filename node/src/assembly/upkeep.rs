@@ -4,9 +4,8 @@ use crate::{mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
-/// How often expired entries are reclaimed, and after how many of them whoever else waits for the thread has its turn.
+/// How often expired entries are reclaimed.
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);
-const EXPIRE_STEPS: usize = 128;
 /// How long a node that stops goes on writing its log.
 const FLASH_DRAIN: Duration = Duration::from_secs(1);
 /// Losses are logged at one in so many of these turns.
@@ -37,17 +36,17 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
             () = shutdown.cancelled() => return,
             () = tokio::time::sleep(EXPIRE_EVERY) => {}
         }
+        local.lanes().expire_outputs(local.now());
+        // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => return,
+            () = local.store.keep_up(|| mutant::judged_at(local.now())) => {}
+        }
         if turn.is_multiple_of(LOSS_TURNS)
             && let (keys @ 1.., bytes) = local.store.take_lost()
         {
             tracing::error!(keys, bytes, "this node has lost copies that its eviction policy spares");
-        }
-        local.lanes().expire_outputs(local.now());
-        // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
-        while local.store.expire(mutant::judged_at(local.now()), EXPIRE_STEPS) == EXPIRE_STEPS
-            && !shutdown.is_cancelled()
-        {
-            tokio::task::yield_now().await;
         }
     }
 }
@@ -73,17 +72,17 @@ pub(super) async fn resize(
     shutdown: CancellationToken,
 ) {
     let (mut changes, mut quotas) = (live.changes(), std::pin::pin!(quotas));
-    // A ring record may have arrived before this worker's first turn.
-    if local.store.stats().max_bytes != live.max_memory() {
-        changes.mark_changed();
-    }
     loop {
+        // A new limit visits every shard, and most changes are of other settings.
+        if local.store.max_bytes() != live.max_memory() {
+            local.store.set_max_bytes(live.max_memory());
+        }
         local.store.set_compression(live.compression());
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
             // The sender lives as long as `live`.
-            _ = changes.changed() => local.store.set_max_bytes(live.max_memory()),
+            _ = changes.changed() => {}
             () = &mut quotas => return,
         }
     }

@@ -38,8 +38,8 @@ pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
 }
 
 pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
-    // To count the stores takes the lock of every shard, so only the slower of the two does.
-    let stored = AtomicU64::new(counted(nodes));
+    // To count the stores takes the lock of each touched shard, so only the slower of the two does.
+    let stored = AtomicU64::new(counted(nodes).await);
     tokio::select! {
         biased;
         never = measure(nodes, &stored) => never,
@@ -66,7 +66,7 @@ async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
     loop {
         sleep(CHECK_EVERY).await;
         let tolerated: u64 = nodes.iter().map(|node| tolerated(node.live().max_memory())).sum();
-        stored.store(counted(nodes), Relaxed);
+        stored.store(counted(nodes).await, Relaxed);
         let (notable, found) = (tolerated / NOTABLE_PART, excess(stored.load(Relaxed)));
         floor = found.min(floor);
         let bound = tolerated.max(floor + notable);
@@ -78,14 +78,14 @@ async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
             use_small_pages();
         }
         release(nodes).await;
-        let (before, began) = (excess(counted(nodes)), Instant::now());
+        let (before, began) = (excess(counted(nodes).await), Instant::now());
         next_release = began + RELEASE_AGAIN;
         if !has_trees {
             floor = before;
         } else if before > bound && began >= next_compaction {
             compact(nodes).await;
             release(nodes).await;
-            let after = excess(counted(nodes));
+            let after = excess(counted(nodes).await);
             tracing::debug!(before, after, took = ?began.elapsed(), "collections compacted");
             // If the excess has grown meanwhile, the next compaction has new work.
             if after.abs_diff(before) < notable {
@@ -99,8 +99,13 @@ fn tolerated(max_memory: u64) -> u64 {
     TOLERATED_BYTES + max_memory / TOLERATED_PART
 }
 
-fn counted(nodes: &[&RunningNode]) -> u64 {
-    nodes.iter().map(|node| node.local().store.stats().charged_bytes()).sum()
+async fn counted(nodes: &[&RunningNode]) -> u64 {
+    let mut bytes = 0;
+    for local in nodes.iter().map(|node| node.local()) {
+        local.store.count_in_steps().await;
+        bytes += local.store.stats().charged_bytes();
+    }
+    bytes
 }
 
 /// Zero where the system does not tell.

@@ -4,7 +4,7 @@ use super::Parts;
 use crate::{
     admin::NodeStats,
     metrics::{Connections, Ending, Family, Value},
-    store::{EvictionPolicy, Store, StoreStats},
+    store::{EvictionPolicy, Store},
 };
 use shoal_membership::ring;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         connections(parts, stats),
         store(parts, stats),
         evictions(&parts.local.store),
-        shards(&parts.local.store.shard_stats()),
+        shards(&parts.local.store.shard_sizes()),
         super::tiers::families(&parts.local.tier_stats()),
         refetches(parts),
         parts.quotas.families(),
@@ -235,16 +235,16 @@ fn by(label: &'static str, family: Family, numbers: &[(&str, u64)]) -> Family {
     numbers.iter().fold(family, labelled)
 }
 
-fn shards(shards: &[StoreStats]) -> Vec<Family> {
-    let each = |family: Family, number: fn(&StoreStats) -> u64| {
-        let labelled = |family: Family, (shard, stats): (usize, &StoreStats)| {
-            family.labelled(vec![("shard", shard.to_string())], number(stats))
+fn shards(shards: &[(u64, u64)]) -> Vec<Family> {
+    let each = |family: Family, number: fn(&(u64, u64)) -> u64| {
+        let labelled = |family: Family, (shard, size): (usize, &(u64, u64))| {
+            family.labelled(vec![("shard", shard.to_string())], number(size))
         };
         shards.iter().enumerate().fold(family, labelled)
     };
     vec![
-        each(Family::gauge("store_shard_entries", "Values held, by shard"), |s| s.entries),
-        each(Family::gauge("store_shard_bytes", "Bytes charged, by shard"), StoreStats::charged_bytes),
+        each(Family::gauge("store_shard_entries", "Values held, by shard"), |(entries, _)| *entries),
+        each(Family::gauge("store_shard_bytes", "Bytes charged, by shard"), |(_, bytes)| *bytes),
     ]
 }
 

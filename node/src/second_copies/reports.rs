@@ -22,7 +22,7 @@ pub(super) async fn send_each(replicas: &Replicas, metrics: &Metrics) {
     }
     let (mut counted_at, mut counted) = (Instant::now(), metrics.requests.hits());
     loop {
-        let (hits, now, coordinated) = (store.take_hits(), Instant::now(), metrics.requests.hits());
+        let (hits, now, coordinated) = (store.take_hits().await, Instant::now(), metrics.requests.hits());
         popularity.sole_hits.lock().advance(
             now - counted_at,
             coordinated.saturating_sub(counted),

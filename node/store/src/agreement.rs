@@ -101,7 +101,7 @@ impl Store {
     /// way, so only anti-entropy can still add to that range.
     pub fn seal(&self, vnode: Vnode, through: Tag) {
         self.agreement.marks.seal(vnode, through);
-        self.await_puts();
+        self.shards.await_changes();
     }
 
     /// Records that this owner has every version up to `through` that any owner held at the seal: as an entry, as an
@@ -109,7 +109,7 @@ impl Store {
     /// further than the vnode is sealed.
     pub fn confirm(&self, vnode: Vnode, through: Tag) {
         self.agreement.marks.confirm(vnode, through);
-        self.await_puts();
+        self.shards.await_changes();
     }
 
     /// Records that all owners have confirmed, up to the last bucket that ends at or under `through`. In that range
@@ -240,13 +240,13 @@ impl Store {
     /// are dropped or displace values, so the cluster should stop waiting for an absent owner.
     #[must_use]
     pub fn pressure(&self) -> f64 {
-        self.shards.iter().map(|shard| shard.lock().pressure()).fold(0.0, f64::max)
+        self.totals().pressures.iter().map(|(all, _)| *all).fold(0.0, f64::max)
     }
 
     /// The same for those that stay until they are settled.
     #[doc(hidden)]
     pub fn guarded_pressure(&self) -> f64 {
-        self.shards.iter().map(|shard| shard.lock().guarded_pressure()).fold(0.0, f64::max)
+        self.totals().pressures.iter().map(|(_, guarded)| *guarded).fold(0.0, f64::max)
     }
 
     /// Whether that is above 1. It takes no lock.
@@ -261,10 +261,5 @@ impl Store {
     pub fn admits_guarded(&self, vnode: Vnode, key: &Key, has_value: bool) -> bool {
         let place = self.place(vnode, key);
         self.lock_shard(place.hash).admits_guarded(place, has_value)
-    }
-
-    /// Returns once every put has ended that may not have seen a watermark which was raised before.
-    fn await_puts(&self) {
-        self.shards.iter().for_each(|shard| drop(shard.lock()));
     }
 }

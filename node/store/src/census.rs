@@ -30,17 +30,9 @@ impl Census {
         }
     }
 
-    /// Adds the size of each keyspace to `sums`, given `all` values of the shard.
-    pub(super) fn add_to(&self, all: KeyspaceSize, sums: &mut [KeyspaceSize; DATABASES]) {
-        let mut sizes = self.0.as_deref().copied().unwrap_or_default();
-        sizes[Keyspace::FIRST.index()] = sizes.iter().fold(all, |rest, size| KeyspaceSize {
-            entries: rest.entries - size.entries,
-            expiring: rest.expiring - size.expiring,
-        });
-        for (sum, size) in sums.iter_mut().zip(sizes) {
-            sum.entries += size.entries;
-            sum.expiring += size.expiring;
-        }
+    /// `None` unless it [is used](Self::is_used).
+    pub(super) fn sizes(&self) -> Option<&[KeyspaceSize; DATABASES]> {
+        self.0.as_deref()
     }
 
     #[inline]

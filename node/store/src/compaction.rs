@@ -14,16 +14,16 @@ impl Store {
     /// Whether [`Store::compact`] would move anything.
     #[must_use]
     pub fn has_trees(&self) -> bool {
-        self.shards.iter().any(|shard| shard.lock().has_trees())
+        self.totals().all.with_trees > 0
     }
 
     /// Moves all trees once, in short steps. It takes as long as copying them, so it needs a thread of its own.
     pub fn compact(&self, now: impl Fn() -> UnixMillis) {
-        for shard in self.shards.iter().filter(|shard| shard.lock().has_trees()) {
+        for number in (0..self.shards.len()).filter(|number| self.shards.look(*number).has_trees()) {
             for vnode in (0..self.layout.vnodes).map(Vnode) {
                 let mut after = None;
                 loop {
-                    let (keys, next) = shard.lock().keys_of_trees(vnode, after);
+                    let (keys, next) = self.shards.look(number).keys_of_trees(vnode, after);
                     keys.iter().for_each(|key| self.move_tree(vnode, key, &now));
                     after = next;
                     if after.is_none() {

@@ -112,7 +112,9 @@ impl Store {
     pub fn set_compression(&self, compression: Compression) {
         self.compresses.store(compression.is_on(), Relaxed);
         let rules = compression.is_on().then(|| Arc::new(compression));
-        self.shards.iter().for_each(|shard| shard.lock().set_compression(rules.clone()));
+        if self.shards.look(self.shards.len() - 1).compression() != rules.as_deref() {
+            self.shards.lock_each().for_each(|mut shard| shard.set_compression(rules.clone()));
+        }
     }
 
     /// Compresses the values of a shard that are `due`, outside its lock. Returns the steps that it took, at most `budget`.
@@ -128,12 +130,12 @@ impl Store {
 
     /// Returns the bytes that it has tried to compress; `None` if nothing is due.
     fn cool_one(&self, shard: usize, due: Due, now: UnixMillis) -> Option<usize> {
-        let Some(job) = self.shards[shard].lock().next_to_compress(due, now)? else { return Some(0) };
+        let Some(job) = self.shards.lock(shard).next_to_compress(due, now)? else { return Some(0) };
         let plain = job.value.as_bytes();
         if let Some(compressed) = job.codec.compress(plain).and_then(|bytes| Value::new(bytes).ok()) {
             let body = Body::compressed(Summary::of(plain, job.codec), &compressed);
             body.pages();
-            self.shards[shard].lock().store_compressed(&job, &body);
+            self.shards.lock(shard).store_compressed(&job, &body);
         }
         Some(plain.len())
     }

@@ -1,7 +1,11 @@
 //! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/copies.rs` has the rules.
 
-use crate::Store;
+use crate::{
+    Store,
+    shards::{Chore, VISITED_AT_ONCE},
+};
 use shoal_proto::types::{Version, Vnode};
+use tokio::task::yield_now;
 
 /// What clients have lately found in a store.
 #[derive(Debug, Default)]
@@ -21,14 +25,26 @@ impl Store {
     pub fn share_keys(&self, has_other_home: impl Fn(Vnode) -> bool) {
         let Some(lists) = self.layout.policy.copy_lists() else { return };
         self.agreement.set_homes(has_other_home);
-        self.shards.iter().for_each(|shard| shard.lock().share_keys(lists));
+        self.shares_keys
+            .get_or_init(|| self.shards.lock_each().for_each(|mut shard| shard.share_keys(lists)));
     }
 
     /// The hits since the last call. The store collects them from the first call on.
-    #[must_use]
-    pub fn take_hits(&self) -> Hits {
+    pub async fn take_hits(&self) -> Hits {
         let mut hits = Hits::default();
-        self.shards.iter().for_each(|shard| shard.lock().take_hits(&mut hits));
+        for (visited, number) in (1..).zip(self.shards.listed(Chore::Report, 0)) {
+            let has_grown = {
+                let mut shard = self.shards.lock_quietly(number);
+                self.shards.strike(Chore::Report, number, &shard);
+                shard.take_hits(&mut hits)
+            };
+            if has_grown {
+                self.shards.lock_for_chore(number).shed_for_table();
+            }
+            if visited % VISITED_AT_ONCE == 0 {
+                yield_now().await;
+            }
+        }
         hits
     }
 

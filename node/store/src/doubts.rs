@@ -57,12 +57,12 @@ impl Store {
     /// How many values it has evicted because they were in doubt.
     #[must_use]
     pub fn evicted_in_doubt(&self) -> u64 {
-        self.shards.iter().map(|shard| shard.lock().evicted_in_doubt).sum()
+        self.totals().all.evicted_in_doubt
     }
 
     /// The newest change whose tombstone or eviction record was dropped for room, before all owners had it.
     #[must_use]
     pub fn newest_forgotten(&self) -> Option<Tag> {
-        self.shards.iter().filter_map(|shard| shard.lock().newest_forgotten).max()
+        self.totals().newest_forgotten
     }
 }

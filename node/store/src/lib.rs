@@ -37,8 +37,9 @@
 //! Dropping is lazy: after a vnode settles, `expire` visits each tombstone and record once, in bounded steps. A vnode that was
 //! never sealed keeps tombstones for an hour and makes no eviction records; a node seals each before its first write.
 //!
-//! A write reads the watermarks under its shard's lock. `seal` and `confirm` raise them and then take every shard's lock once.
-//! When they return, no write is under way that has not seen the new mark.
+//! A write reads the watermarks under its shard's lock. `seal` and `confirm` raise them and then take the lock of each shard
+//! that was touched since the last such wait. When they return, no write is under way that has not seen the new mark. Statistics and
+//! upkeep, too, visit only the shards that were touched or are due: see `shards.rs`.
 //!
 //! A cold string keeps the length and hash of its plain bytes, so owners compare it however each stores it. Compressed, it keeps
 //! its place in the policy's lists. As a stub, it stands in a list in the order of the log.
@@ -56,8 +57,10 @@
 //! within 3 % above the limit; later writes evict the rest. Where the system's pages have 64 KiB, four neighbouring pages go back
 //! together. Huge pages back them, where Linux allows them.
 
+mod agenda;
 mod agreement;
 mod arena;
+mod bits;
 mod body;
 mod census;
 mod class;
@@ -93,11 +96,13 @@ mod regions;
 mod room;
 mod scan;
 mod shard;
+mod shards;
 mod shares;
 mod slack;
 mod snapshot;
 mod spared;
 mod stats;
+mod totals;
 mod upkeep;
 mod walks;
 mod watermarks;
@@ -128,8 +133,8 @@ pub use stats::{EvictedFor, Refused, StoreStats};
 pub use watermarks::Watermarks;
 pub use writes::{PutOutcome, weight};
 
+use agenda::Agenda;
 use agreement::Agreement;
-use crossbeam_utils::{Backoff, CachePadded};
 use digest::{Bucket, Digests};
 use limits::TAG_BUCKET;
 use listener::Listening;
@@ -137,8 +142,9 @@ use loan::Loan;
 use parking_lot::{Mutex, MutexGuard};
 use policy::steering::Steering;
 use shard::{Layout, Place, Shard};
+use shards::Shards;
 use shares::{shard_count, shard_limits};
-use shoal_proto::types::{DATABASES, Key, KeyspaceSize, TierStats, Vnode};
+use shoal_proto::types::{Key, TierStats, Vnode};
 use slack::Slack;
 use std::{
     sync::{
@@ -147,13 +153,11 @@ use std::{
     },
     time::Duration,
 };
+use totals::Totals;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Steps of compression after one write. They cover the largest value, so writes cannot outrun them.
 const COOLED_AT_ONCE: usize = 16 * 1024;
-
-/// How often a thread tries a shard's lock before it sleeps.
-const TRIES: u32 = 24;
 
 /// How a store is laid out.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -178,8 +182,10 @@ pub struct StoreConfig {
 /// Keys are spread over the shards by hash rather than by vnode. A node owns long runs of neighbouring vnodes, which
 /// would leave most shards and their memory unused.
 pub struct Store {
-    /// Ascending ranges of hashes. Each lock is held for one short step and never across an await.
-    shards: Box<[CachePadded<Mutex<Shard>>]>,
+    shards: Shards,
+    totals: Mutex<Totals>,
+    /// No lock is taken under it.
+    agenda: Mutex<Agenda>,
     /// Held shortly, under a shard's lock.
     steering: Mutex<Steering>,
     layout: Layout,
@@ -197,8 +203,12 @@ pub struct Store {
     kept: long::Kept,
     /// The bytes of the largest spared value that came from another owner.
     largest_taken: AtomicU64,
-    /// Counts the turns of shards in expiry.
-    next_expired: AtomicUsize,
+    /// The shard with which upkeep goes on.
+    next_kept_up: AtomicUsize,
+    /// The shards before this one have counted their prefixes.
+    next_measured: AtomicUsize,
+    /// Set once the shards know that their keys have other owners too.
+    shares_keys: OnceLock<()>,
     /// Some rule of compression names a codec.
     compresses: AtomicBool,
     flash: Option<Arc<flash::Flash>>,
@@ -231,17 +241,17 @@ impl Store {
         let count = shard_count(max_bytes);
         let digests = Digests::new(vnodes, Bucket::new(bucket));
         let agreement = Arc::new(Agreement::new(vnodes, digests));
-        let common_bytes = (agreement.marks.bytes() + agreement.digests.bytes()) / count;
+        let common_bytes =
+            (agreement.marks.bytes() + agreement.digests.bytes()) / count + Totals::SHARD_BYTES;
         let layout = Layout { vnodes, seed, common_bytes, shared_bits: count.ilog2(), policy };
         let limits = shard_limits(max_bytes / count, tombstone_share, tombstone_life);
         let slack = Arc::new(Slack::new(max_bytes));
         let listening = Listening::default();
-        let shard = || {
-            let shard = Shard::new(limits, layout, agreement.clone(), slack.clone(), listening.clone());
-            CachePadded::new(Mutex::new(shard))
-        };
+        let shard = || Shard::new(limits, layout, agreement.clone(), slack.clone(), listening.clone());
         Self {
-            shards: (0..count).map(|_| shard()).collect(),
+            shards: Shards::new((0..count).map(|_| shard())),
+            totals: Mutex::new(Totals::new(count as usize)),
+            agenda: Mutex::new(Agenda::new(count as usize)),
             shared_seed: OnceLock::new(),
             agreement: agreement.clone(),
             slack: slack.clone(),
@@ -255,7 +265,9 @@ impl Store {
             loans: long::Loans::default(),
             kept: long::Kept::default(),
             largest_taken: AtomicU64::new(0),
-            next_expired: AtomicUsize::new(0),
+            next_kept_up: AtomicUsize::new(0),
+            next_measured: AtomicUsize::new(0),
+            shares_keys: OnceLock::new(),
             compresses: AtomicBool::new(false),
             flash: None,
         }
@@ -266,7 +278,7 @@ impl Store {
     #[inline]
     pub fn share_seed(&self, seed: u64) {
         self.shared_seed.get_or_init(|| {
-            self.shards.iter().for_each(|shard| shard.lock().reseed(seed));
+            self.shards.lock_each().for_each(|mut shard| shard.reseed(seed));
             seed
         });
     }
@@ -276,43 +288,11 @@ impl Store {
         self.listening.begin(listener);
     }
 
-    /// The store's numbers, each shard's at its own moment.
-    #[must_use]
-    pub fn stats(&self) -> StoreStats {
-        let mut stats = StoreStats::default();
-        for shard in &self.shards {
-            shard.lock().add_to(&mut stats);
-        }
-        StoreStats { max_bytes: self.max_bytes.load(Ordering::Relaxed), ..stats }
-    }
-
-    /// The numbers of compression and flash.
+    /// The limit.
     #[doc(hidden)]
     #[must_use]
-    pub fn tier_stats(&self) -> TierStats {
-        let mut stats = TierStats::default();
-        self.shards.iter().for_each(|shard| shard.lock().add_tiers_to(&mut stats));
-        self.flash.iter().for_each(|flash| flash.add_to(&mut stats));
-        stats
-    }
-
-    /// How many values each keyspace has, by its index.
-    #[must_use]
-    pub fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
-        let mut sizes = Default::default();
-        self.shards.iter().for_each(|shard| shard.lock().add_sizes_to(&mut sizes));
-        sizes
-    }
-
-    /// Each shard's own numbers, in the order of the hashes.
-    #[must_use]
-    pub fn shard_stats(&self) -> Vec<StoreStats> {
-        let own = |shard: &CachePadded<Mutex<Shard>>| {
-            let mut stats = StoreStats::default();
-            shard.lock().add_to(&mut stats);
-            stats
-        };
-        self.shards.iter().map(own).collect()
+    pub fn max_bytes(&self) -> u64 {
+        self.max_bytes.load(Ordering::Relaxed)
     }
 
     /// The order of eviction.
@@ -365,16 +345,7 @@ impl Store {
 
     #[inline]
     fn lock_shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
-        let shard = &self.shards[self.shard_number(hash)];
-        // The holder is done before the system would have put this thread to sleep.
-        let pause = Backoff::new();
-        for _ in 0..TRIES {
-            if let Some(shard) = shard.try_lock() {
-                return shard;
-            }
-            pause.spin();
-        }
-        shard.lock()
+        self.shards.lock(self.shard_number(hash))
     }
 
     /// Ascending with the hash, so that walking the shards in order walks the hashes in order.

@@ -17,8 +17,8 @@ impl Store {
     #[doc(hidden)]
     pub fn hashes(&self, vnode: Vnode, after: Option<u64>, most: usize) -> Vec<u64> {
         let (mut hashes, mut beyond) = (Vec::new(), after);
-        for shard in &self.shards[after.map_or(0, |hash| self.shard_number(hash))..] {
-            if !shard.lock().add_hashes(vnode, beyond.take(), most, &mut hashes) {
+        for number in after.map_or(0, |hash| self.shard_number(hash))..self.shards.len() {
+            if !self.shards.look(number).add_hashes(vnode, beyond.take(), most, &mut hashes) {
                 break;
             }
         }

@@ -42,7 +42,7 @@ impl Store {
     fn prefetch_together(&self, places: &[(Vnode, u64)]) {
         let mut locked: [_; PREFETCHED_AT_ONCE] = Default::default();
         for (lock, (_, hash)) in locked.iter_mut().zip(places) {
-            *lock = self.shards[self.shard_number(*hash)].try_lock();
+            *lock = self.shards.try_look(self.shard_number(*hash));
         }
         // A shard is locked for the first of its keys.
         let mut numbers = [usize::MAX; PREFETCHED_AT_ONCE];

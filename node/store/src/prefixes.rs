@@ -73,22 +73,26 @@ impl Store {
     pub fn measure_prefixes(&self, prefixes: &Arc<[Bytes]>) {
         let cells = usize::from(self.layout.vnodes) * prefixes.len();
         let bytes: Arc<[_]> = (0..cells).map(|_| AtomicU64::new(0)).collect();
-        for shard in &self.shards {
-            shard.lock().prefixes =
-                PrefixBytes { prefixes: prefixes.clone(), bytes: bytes.clone(), counted: 0 };
+        self.next_measured.store(0, Relaxed);
+        for mut shard in self.shards.lock_each() {
+            shard.prefixes = PrefixBytes { prefixes: prefixes.clone(), bytes: bytes.clone(), counted: 0 };
         }
     }
 
     /// Takes one short step of the first count. Returns false if none was left.
     #[doc(hidden)]
     pub fn count_prefixes(&self) -> bool {
-        self.shards.iter().any(|shard| shard.lock().count_prefixes(self.layout.vnodes))
+        let number = self.next_measured.load(Relaxed);
+        if number < self.shards.len() && !self.shards.lock(number).count_prefixes(self.layout.vnodes) {
+            self.next_measured.store(number + 1, Relaxed);
+        }
+        number < self.shards.len()
     }
 
     /// The bytes charged for the values of `vnodes` under each measured prefix, in all keyspaces together.
     #[doc(hidden)]
     pub fn prefix_bytes(&self, vnodes: &[Vnode]) -> Vec<u64> {
-        let PrefixBytes { prefixes, bytes, .. } = self.shards[0].lock().prefixes.clone();
+        let PrefixBytes { prefixes, bytes, .. } = self.shards.look(0).prefixes.clone();
         let cell = |vnode: &Vnode, prefix| bytes.get(usize::from(vnode.0) * prefixes.len() + prefix);
         let cells = |prefix: usize| vnodes.iter().filter_map(move |vnode| cell(vnode, prefix));
         let sum = |prefix| cells(prefix).map(|it: &AtomicU64| it.load(Relaxed) as i64).sum::<i64>();

@@ -13,8 +13,7 @@ impl Store {
     /// Whether some shard is about to refuse the edits of other leaders.
     #[doc(hidden)]
     pub fn is_short_of_reserve(&self) -> bool {
-        self.can_fill_up()
-            && self.shards.iter().map(|it| it.lock()).any(|it| it.overdraft() > it.reserve() / 2)
+        self.can_fill_up() && self.totals().all.short_of_reserve > 0
     }
 
     /// Whether the leader of a round may add `bytes` to the value of `key`.

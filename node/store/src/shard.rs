@@ -23,6 +23,7 @@ pub use seen::{Seen, Sight};
 
 use super::{
     Agreement, Found, Holders, MemoryPolicy, PutOutcome, TierStats,
+    agenda::Moment,
     arena::Loc,
     body::{Body, Form},
     census::Census,
@@ -44,6 +45,7 @@ use super::{
     scan::Page,
     slack::Slack,
     stats::{Counters, Need, StoreStats},
+    totals::Tally,
     wheel::{self, Turn, Wheel},
 };
 use admission::Allowance;
@@ -51,9 +53,7 @@ use cooling::Cooling;
 use copies::Copies;
 use edited::Edited;
 use refetch::Refetches;
-use shoal_proto::types::{
-    Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
-};
+use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::{
     cmp::Ordering,
     sync::{Arc, OnceLock},
@@ -123,7 +123,7 @@ pub(super) struct Shard {
     read_times: ReadTimes,
     spared: Spared,
     counters: Counters,
-    census: Census,
+    pub(super) census: Census,
     pub(super) prefixes: PrefixBytes,
     /// The eviction records in the lists of tombstones.
     eviction_records: Sum,
@@ -131,7 +131,7 @@ pub(super) struct Shard {
     newest_dropped_record: Option<Tag>,
     /// See [`Store::newest_forgotten`](crate::Store::newest_forgotten).
     pub(super) newest_forgotten: Option<Tag>,
-    pub(super) evicted_in_doubt: u64,
+    evicted_in_doubt: u64,
     pass: Pass,
     /// Guarded tombstones exceed their room.
     is_crowded: bool,
@@ -152,8 +152,8 @@ pub(super) struct Shard {
     refetches: Refetches,
     /// The bytes of victims that may still [stay](Shard::reprieve).
     reprieve: u64,
-    /// The spared values that were dropped since this was last reported.
-    pub(super) lost: Sum,
+    /// The spared values that were dropped.
+    lost: Sum,
 }
 
 impl Shard {
@@ -489,6 +489,17 @@ impl Shard {
         budget
     }
 
+    /// When it has more to expire or to compress, if nobody touches it. Ask when [`Self::expire`] has found nothing left at `now`.
+    pub(super) fn next_due(&self, now: UnixMillis) -> Moment {
+        // Eviction may have found only values that stay for now.
+        let has_excess =
+            self.values().bytes > self.capacity() && self.values().count > self.entries.sum(SPARED).count;
+        let outlived = self.mortal_tombstone().map(|(_, end)| end);
+        let times = [self.wheel.next_turn(now), outlived, self.cooling_due(), has_excess.then_some(now)];
+        let pass = self.next_pass();
+        Moment { time: times.into_iter().flatten().fold(pass.time, Ord::min), ..pass }
+    }
+
     /// Forgets the key's entry if its tag is at or under `through`.
     pub(super) fn forget(&mut self, place: Place<'_>, through: Tag) -> bool {
         let found = self.entries.find(place.vnode, place.hash, place.key);
@@ -559,6 +570,23 @@ impl Shard {
         self.read_times.get(hash)
     }
 
+    /// Its part of the store's totals.
+    pub(super) fn tally(&self) -> Tally {
+        let (overdraft, reserve) = (self.overdraft(), self.reserve());
+        let mut tally = Tally {
+            evicted_in_doubt: self.evicted_in_doubt,
+            lost: (self.lost.count, self.lost.bytes),
+            overdraft,
+            reserve,
+            short_of_reserve: (overdraft > reserve / 2).into(),
+            with_trees: self.has_trees().into(),
+            ..Tally::default()
+        };
+        self.add_to(&mut tally.stats);
+        self.add_tiers_to(&mut tally.tiers);
+        tally
+    }
+
     /// Adds this shard's numbers to `stats`.
     pub(super) fn add_to(&self, stats: &mut StoreStats) {
         let (values, tombstones) = (self.values(), self.entries.tombstones());
@@ -590,12 +618,6 @@ impl Shard {
     /// See [`PrefixBytes::count`].
     pub(super) fn count_prefixes(&mut self, vnodes: u16) -> bool {
         self.prefixes.count(&self.entries, vnodes)
-    }
-
-    /// Adds the size of each keyspace in this shard to `sizes`.
-    pub(super) fn add_sizes_to(&self, sizes: &mut [KeyspaceSize; DATABASES]) {
-        let all = KeyspaceSize { entries: self.values().count, expiring: self.entries.expiring() };
-        self.census.add_to(all, sizes);
     }
 
     /// Bytes of everything.

@@ -26,10 +26,10 @@ impl Store {
     /// Divides the limit among the shards, such that one has this loan.
     pub(crate) fn divide(&self, loan: &mut MutexGuard<'_, Option<Loan>>, new: Option<Loan>) {
         **loan = new;
-        for (number, (shard, lent)) in self.shards.iter().zip(self.loans_by_shard()).enumerate() {
+        for (number, lent) in self.loans_by_shard().into_iter().enumerate() {
             let share = self.shares().of(number, loan.as_ref());
             let own = shard_limits(share, self.tombstone_share, self.tombstone_life);
-            shard.lock().set_limits(Limits { bytes: own.bytes + lent, lent, ..own });
+            self.shards.lock(number).set_limits(Limits { bytes: own.bytes + lent, lent, ..own });
         }
     }
 

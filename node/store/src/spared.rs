@@ -41,7 +41,7 @@ impl Store {
     pub fn footprint(&self) -> Footprint {
         let vnodes = vec![0; if self.can_fill_up() { self.layout.vnodes.into() } else { 0 }];
         let mut footprint = Footprint { vnodes, ..Footprint::default() };
-        self.shards.iter().for_each(|shard| shard.lock().add_footprint_to(&mut footprint));
+        self.shards.look_at_each().for_each(|shard| shard.add_footprint_to(&mut footprint));
         footprint
     }
 
@@ -94,8 +94,10 @@ impl Store {
     /// How many values were dropped against the policy since the last call, and their bytes.
     #[must_use]
     pub fn take_lost(&self) -> (u64, u64) {
-        let each = self.shards.iter().map(|shard| std::mem::take(&mut shard.lock().lost));
-        each.fold((0, 0), |(count, bytes), lost| (count + lost.count, bytes + lost.bytes))
+        let mut totals = self.totals();
+        let lost = totals.all.lost;
+        let told = std::mem::replace(&mut totals.lost_told, lost);
+        (lost.0 - told.0, lost.1 - told.1)
     }
 }
 
@@ -103,13 +105,8 @@ impl Store {
     /// Whether the shards together have some reserve left. The write that exhausts it may be of any size, and may have been
     /// the first to be taken over.
     fn has_reserve(&self) -> bool {
-        let (mut overdraft, mut reserve) = (0, self.largest_taken.load(Relaxed));
-        for shard in &self.shards {
-            let shard = shard.lock();
-            overdraft += shard.overdraft();
-            reserve += shard.reserve();
-        }
-        overdraft < reserve
+        let totals = self.totals();
+        totals.all.overdraft < totals.all.reserve + self.largest_taken.load(Relaxed)
     }
 
     fn put_spared(

@@ -44,8 +44,8 @@ impl Store {
     pub(crate) fn fill_page(&self, vnode: Vnode, page: &mut Page, now: UnixMillis) -> bool {
         let after = page.last();
         let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
-        self.shards[first..].iter().all(|shard| {
-            let all = shard.lock().scan(vnode, from, now, page);
+        (first..self.shards.len()).all(|number| {
+            let all = self.shards.look(number).scan(vnode, from, now, page);
             from = 0;
             all
         })
@@ -72,8 +72,8 @@ impl Store {
     pub fn fill(&self, vnode: Vnode, mut list: List, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
         let after = list.last();
         let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
-        let end = self.shards[first..].iter().all(|shard| {
-            let all = shard.lock().list(vnode, from, &mut list);
+        let end = (first..self.shards.len()).all(|number| {
+            let all = self.shards.look(number).list(vnode, from, &mut list);
             from = 0;
             all
         });
@@ -97,7 +97,7 @@ impl Store {
                 let first_hash = (number as u64) << (u64::BITS - self.layout.shared_bits);
                 return (list.finish(true, now).0, Some(first_hash - 1));
             }
-            if !self.shards[number].lock().list(vnode, from.take().unwrap_or(0), &mut list) {
+            if !self.shards.look(number).list(vnode, from.take().unwrap_or(0), &mut list) {
                 return list.finish(false, now);
             }
         }

@@ -68,8 +68,7 @@ impl Wheel {
                 self.marked[level][digit / 64] &= !(1 << (digit % 64));
                 continue;
             };
-            let shift = DIGIT_BITS * level as u32;
-            let begins = (self.reached >> shift >> DIGIT_BITS << DIGIT_BITS | digit as u64) << shift;
+            let begins = self.begin_of(level, digit);
             if begins > now.0 {
                 break;
             }
@@ -83,6 +82,17 @@ impl Wheel {
         }
         self.reached = now.0;
         Turn::Idle
+    }
+
+    /// No turn has anything to do before this time. Ask when one at `now` was idle.
+    pub(super) fn next_turn(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let (level, digit) = self.next_marked()?;
+        Some(UnixMillis(if now.0 < self.reached { self.reached } else { self.begin_of(level, digit) }))
+    }
+
+    fn begin_of(&self, level: usize, digit: usize) -> u64 {
+        let shift = DIGIT_BITS * level as u32;
+        (self.reached >> shift >> DIGIT_BITS << DIGIT_BITS | digit as u64) << shift
     }
 
     /// The earliest bucket with a mark, of those not yet passed.

@@ -26,7 +26,9 @@ impl Entries {
 
     pub(crate) fn add_spared_to(&self, footprint: &mut Footprint) {
         footprint.saved += self.spared.saved;
-        footprint.vnodes.iter_mut().zip(&self.spared.by_vnode).for_each(|(sum, own)| *sum += own);
+        if self.sum(SPARED).count > 0 {
+            footprint.vnodes.iter_mut().zip(&self.spared.by_vnode).for_each(|(sum, own)| *sum += own);
+        }
     }
 
     #[inline]

@@ -251,7 +251,7 @@ impl Store {
             complaints: Mutex::new(LogGate::new(limits::FLASH_LOGGED_AGAIN)),
         });
         let share = buffer_bytes / self.shards.len() as u64;
-        self.shards.iter().for_each(|shard| shard.lock().attach(flash.clone(), share));
+        self.shards.lock_each().for_each(|mut shard| shard.attach(flash.clone(), share));
         self.flash = Some(flash);
         self
     }

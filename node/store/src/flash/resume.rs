@@ -82,6 +82,6 @@ impl Store {
 
     /// Call it after the last [`Store::put_stub`].
     pub fn sort_stubs(&self) {
-        self.shards.iter().for_each(|shard| shard.lock().sort_stubs());
+        self.shards.lock_each().for_each(|mut shard| shard.sort_stubs());
     }
 }

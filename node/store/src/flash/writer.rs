@@ -17,6 +17,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const LEAST_SEGMENTS: u64 = 64;
 /// Stubs evicted under one hold of a shard's lock.
 const EVICTED_AT_ONCE: usize = 64;
+/// Shards that lose their stubs in one step. In a large store, each has only a few in a segment.
+const SHARDS_AT_ONCE: usize = 32;
 
 impl Store {
     /// Writes the log until it is dropped. It returns at once without flash.
@@ -64,8 +66,11 @@ impl Store {
     }
 
     async fn evict_stubs(&self, lost: Range<u64>) {
-        for shard in &self.shards {
-            while !shard.lock().evict_stubs(&lost, EVICTED_AT_ONCE) {
+        for number in 0..self.shards.len() {
+            while !self.shards.lock(number).evict_stubs(&lost, EVICTED_AT_ONCE) {
+                yield_now().await;
+            }
+            if (number + 1) % SHARDS_AT_ONCE == 0 {
                 yield_now().await;
             }
         }

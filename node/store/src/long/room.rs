@@ -54,8 +54,8 @@ impl Store {
         let all_can_lend = || {
             let part = self.loan_growth(key, grown) / self.shares().count;
             let own = self.shard_number(self.hash(key));
-            let mut others = self.shards.iter().enumerate().filter(|(number, _)| *number != own);
-            part == 0 || others.all(|(_, shard)| shard.lock().admits_growth(part, may_use_reserve))
+            let mut others = (0..self.shards.len()).filter(|number| *number != own);
+            part == 0 || others.all(|number| self.shards.lock(number).admits_growth(part, may_use_reserve))
         };
         self.admits_long_growth(key, bytes, may_use_reserve) && (!self.can_fill_up() || all_can_lend())
     }

@@ -75,6 +75,18 @@ impl Cooling {
 }
 
 impl Shard {
+    pub(crate) fn compression(&self) -> Option<&Compression> {
+        self.cooling.rules.as_deref()
+    }
+
+    /// From when on [`Self::next_to_compress`] has a step to take.
+    pub(crate) fn cooling_due(&self) -> Option<UnixMillis> {
+        if self.cooling.sweep.is_some() || self.cooling.queued_bytes > self.plain_share() {
+            return Some(UnixMillis(0));
+        }
+        self.cooling.queue.front()?.since.map_or(Some(UnixMillis(0)), |since| since.checked_add(PLAIN_TIME))
+    }
+
     pub(crate) fn set_compression(&mut self, rules: Option<Arc<Compression>>) {
         if rules != self.cooling.rules {
             let sweep = (rules.is_some() && self.values().count > 0).then_some((Vnode(0), None));

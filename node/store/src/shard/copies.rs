@@ -78,11 +78,11 @@ impl Shard {
         }
     }
 
-    /// Moves the hits since the last call to `all`.
-    pub(crate) fn take_hits(&mut self, all: &mut Hits) {
+    /// Moves the hits since the last call to `all`. Returns whether its table has grown, which [needs room](Self::shed_for_table).
+    pub(crate) fn take_hits(&mut self, all: &mut Hits) -> bool {
         let (held, spared) = (self.entries.in_memory(), self.entries.sum(SPARED));
         let room = self.capacity().saturating_sub(spared.bytes + self.entries.sum(STUBS).bytes);
-        let Some(Copies { recent, unreported, .. }) = &mut self.copies else { return };
+        let Some(Copies { recent, unreported, .. }) = &mut self.copies else { return false };
         let Hits { popular, sampled, served } = unreported.replace(Hits::default()).unwrap_or_default();
         all.popular.extend(popular);
         all.sampled.extend(sampled);
@@ -91,9 +91,7 @@ impl Shard {
         if let Some(values) = (room * (held.count - spared.count)).checked_div(held.bytes - spared.bytes) {
             recent.resize(values, (self.limits.bytes - self.limits.lent) / RECENT_HITS_PART);
         }
-        if recent.bytes() > before {
-            self.shed_for_table();
-        }
+        recent.bytes() > before
     }
 
     /// See [`Store::note_popular`](crate::Store::note_popular).

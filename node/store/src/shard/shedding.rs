@@ -50,7 +50,7 @@ impl Shard {
     }
 
     /// Makes room for a table that has grown. A large one counts like a lowered limit, so that this step stays short.
-    pub(super) fn shed_for_table(&mut self) {
+    pub(crate) fn shed_for_table(&mut self) {
         self.set_limits(self.limits);
         self.shed(EVICTIONS, Need::Limit);
     }

@@ -156,8 +156,13 @@ impl Shard {
         }
     }
 
-    /// Time ends a tombstone only where owners have never begun to agree, because an owner may be away for longer.
     pub(super) fn outlived_tombstone(&self, now: UnixMillis) -> Option<Loc> {
+        self.mortal_tombstone().filter(|(_, end)| *end <= now).map(|(at, _)| at)
+    }
+
+    /// The oldest tombstone and the end of its life. Time ends a tombstone only where owners have never begun to agree, because an
+    /// owner may be away for longer.
+    pub(super) fn mortal_tombstone(&self) -> Option<(Loc, UnixMillis)> {
         let at = self.entries.last(TOMBSTONES)?;
         let fields = self.entries.fields(at);
         if self.agreement.marks.sealed(fields.vnode).is_some() {
@@ -167,7 +172,7 @@ impl Shard {
             Fields { kind: Kind::Tombstone { since }, .. } => since,
             eviction_record => eviction_record.rank().stamp().millis(),
         };
-        (now.saturating_since(since) >= self.limits.tombstone_life).then_some(at)
+        Some((at, since.checked_add(self.limits.tombstone_life)?))
     }
 
     /// Whether a tombstone or an eviction record has served its purpose.
@@ -198,11 +203,26 @@ impl Shard {
         true
     }
 
+    /// When the next pass can drop something.
+    pub(super) fn next_pass(&self) -> Moment {
+        if self.entries.tombstones().count == 0 {
+            Moment::NEVER
+        } else if self.agreement.marks.settlings() == self.pass.settlings {
+            Moment { settlings: self.pass.settlings + 1, ..Moment::NEVER }
+        } else {
+            let rested = self.pass.began.and_then(|began| began.checked_add(self.pause_of_passes()));
+            Moment { time: rested.unwrap_or_default(), ..Moment::NEVER }
+        }
+    }
+
+    fn pause_of_passes(&self) -> Duration {
+        let passes = if self.guarded_pressure() < HURRY_AT_PRESSURE { PASSES } else { HURRIED_PASSES };
+        self.agreement.digests.bucket().length() / passes
+    }
+
     /// A pass begins only when more has been settled.
     fn begin_pass(&mut self, now: UnixMillis) -> Option<&mut Pass> {
-        let settlings = self.agreement.marks.settlings();
-        let passes = if self.guarded_pressure() < HURRY_AT_PRESSURE { PASSES } else { HURRIED_PASSES };
-        let pause = self.agreement.digests.bucket().length() / passes;
+        let (settlings, pause) = (self.agreement.marks.settlings(), self.pause_of_passes());
         // A clock that was set back does not make it rest any longer.
         let rests = self.pass.began.is_some_and(|began| began <= now && now.saturating_since(began) < pause);
         if rests || settlings == self.pass.settlings {

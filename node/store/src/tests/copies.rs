@@ -1,6 +1,7 @@
 //! A store among other owners: which copies go first and last, refetches, and held locks.
 
 use super::*;
+use futures::FutureExt as _;
 
 const BYTES: u64 = 1 << 20;
 /// About so many values of [`write`] fit.
@@ -12,7 +13,7 @@ const LATER: Option<UnixMillis> = Some(UnixMillis(NOW.0 + 3_600_000));
 fn sharing(policy: MemoryPolicy) -> Store {
     let store = store_with(policy, BYTES, 0.05);
     store.share_keys(|vnode| vnode == THERE);
-    assert!(store.take_hits().popular.is_empty());
+    assert!(store.take_hits().now_or_never().unwrap().popular.is_empty());
     store
 }
 
@@ -91,7 +92,7 @@ fn a_key_is_reported_once_for_many_hits_here_or_on_copies() {
         assert!((0..hits).all(|_| store.get(HERE, key, NOW).is_some()));
     }
     store.count_hits_on_copies(HERE, hashes[3], 1_000);
-    let Hits { popular, served, .. } = store.take_hits();
+    let Hits { popular, served, .. } = store.take_hits().now_or_never().unwrap();
     assert_eq!(Vec::from_iter(popular.iter().map(|((_, hash), _)| *hash)), hashes[1..]);
     assert_eq!(served, 52);
 }
@@ -100,7 +101,7 @@ fn a_key_is_reported_once_for_many_hits_here_or_on_copies() {
 fn among_even_reads_only_a_key_far_above_the_average_is_popular() {
     let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", VALUES));
     write(&store, HERE, &keys);
-    assert!(store.take_hits().popular.is_empty());
+    assert!(store.take_hits().now_or_never().unwrap().popular.is_empty());
     let popular_after = |keys: &[Key], hits| {
         assert!(keys.iter().cycle().take(hits * keys.len()).all(|key| store.get(HERE, key, NOW).is_some()));
         keys.iter().filter(|key| store.popular_hits(store.hash(key)).is_some()).count()
@@ -192,7 +193,7 @@ fn a_table_that_grows_in_a_full_store_displaces_values_at_once() {
     let growths: [(&str, &dyn Fn()); 4] = [
         ("read times", &|| _ = store.last_read(newest.as_bytes())),
         ("recent hits", &|| store.share_keys(|_| false)),
-        ("more recent hits", &|| _ = store.take_hits()),
+        ("more recent hits", &|| _ = store.take_hits().now_or_never().unwrap()),
         ("refetches", &|| _ = store.serve_refetch(HERE, store.hash(newest), tag(8), NOW)),
     ];
     for (table, grow) in growths {

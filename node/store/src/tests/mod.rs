@@ -7,6 +7,7 @@ mod laws;
 mod model;
 mod renewal;
 mod room;
+mod scale;
 mod snapshots;
 mod sparing;
 mod stress;
@@ -17,7 +18,9 @@ use super::{
 };
 use bytes::Bytes;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use shoal_proto::types::{Cause, Entry, Keyspace, Listed, Tag, UnixMillis, Value, Version, WriterId};
+use shoal_proto::types::{
+    Cause, DATABASES, Entry, Keyspace, KeyspaceSize, Listed, Tag, UnixMillis, Value, Version, WriterId,
+};
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
 const HERE: Vnode = Vnode(0);
@@ -97,7 +100,14 @@ fn held(store: &Store) -> String {
 
 impl Store {
     fn check(&self) {
-        self.shards.iter().for_each(|shard| shard.lock().check());
+        let (mut stats, mut tiers) = Default::default();
+        for shard in self.shards.look_at_each() {
+            shard.check();
+            shard.add_to(&mut stats);
+            shard.add_tiers_to(&mut tiers);
+        }
+        let all = self.totals().all;
+        assert_eq!((all.stats, all.tiers), (stats, tiers));
     }
 }
 
