@@ -6,7 +6,7 @@
 pub use shoal_store::{Codec, FlashConfig, FlashDevice, FlashFile};
 pub(crate) use shoal_store::{
     Compressed, Compression, FlashState, Footprint, Held, Hits, Holders, InDoubt, List, Loads, Refetch,
-    Restore, RoomSince, SavedPage, Sight, Stub, Wanted,
+    Restore, RoomSince, SavedPage, Scanned, Sight, Stub, Wanted,
 };
 pub use shoal_store::{
     Digest, EvictedFor, EvictionPolicy, Found, Listener, MemoryPolicy, PutOutcome, Refused, Seen, Store,

@@ -1,6 +1,6 @@
 //! Gives each request and each call to the part of the replica that answers it.
 
-use super::{FenceCheck, LocalReplica, listing::list_keys};
+use super::{FenceCheck, LocalReplica, listing::list_keys, postponed::Postponed};
 use crate::store::{Loads, Wanted};
 use shoal_peer::{
     message::{RenewLease, Reply, Request, RevokeLeases},
@@ -19,7 +19,12 @@ impl LocalReplica {
     }
 
     /// One run of an operation. Its answer is of no use unless `loads` are complete.
-    pub(super) fn run(&self, stamp: Option<&Fence>, op: ReplicaOp, loads: &mut Loads) -> ReplicaAnswer {
+    pub(super) fn run(
+        &self,
+        stamp: Option<&Fence>,
+        op: ReplicaOp,
+        loads: &mut Loads,
+    ) -> Result<ReplicaAnswer, Box<Postponed>> {
         let refused = ReplicaAnswer::Refused;
         if matches!(op, ReplicaOp::Write { .. } | ReplicaOp::Accept(_))
             && let Some(vnode) =
@@ -27,7 +32,7 @@ impl LocalReplica {
         {
             self.vnodes.misses.note_foreign_write(vnode, self.now());
         }
-        match op {
+        Ok(match op {
             ReplicaOp::Read { key, known } => {
                 self.admitted_read(&key, stamp, known, loads).map_or_else(refused, ReplicaAnswer::Read)
             }
@@ -85,11 +90,9 @@ impl LocalReplica {
                 Ok(states) => ReplicaAnswer::Round(states),
                 Err(refusal) => refused(refusal),
             },
-            ReplicaOp::List(listing) => {
-                self.repair_source().list(stamp, listing, Wanted::All).unwrap_or_else(refused)
-            }
+            ReplicaOp::List(listing) => self.repair_source().list(stamp, listing, Wanted::All)?,
             ReplicaOp::ListEvictionRecords(listing) => {
-                self.repair_source().list(stamp, listing, Wanted::EvictionRecords).unwrap_or_else(refused)
+                self.repair_source().list(stamp, listing, Wanted::EvictionRecords)?
             }
             ReplicaOp::Fetch { vnode, hashes, max_bytes } => {
                 match self.repair_source().fetch(stamp, vnode, &hashes, max_bytes, loads) {
@@ -140,7 +143,7 @@ impl LocalReplica {
                 Ok(taken) => ReplicaAnswer::WrittenEach(taken),
                 Err(refusal) => refused(refusal),
             },
-        }
+        })
     }
 
     /// Answers a call about this node's copies and memory. `None` if it is for another part of the node.

@@ -6,10 +6,11 @@
 use super::LocalReplica;
 use crate::{
     limits, mutant,
-    store::{Found, Stub},
+    store::{Found, Scanned, Stub},
 };
+use bytes::Bytes;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{ClockReading, Entry, Key, Tag, UnixMillis, Version, Vnode};
+use shoal_proto::types::{ClockReading, Entry, Key, Keyspace, Settings, Tag, UnixMillis, Version, Vnode};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -90,7 +91,7 @@ impl LocalReplica {
     /// Drops from memory what every adopted record says is gone, page by page, until shutdown.
     pub async fn sweep(self: Arc<Self>, shutdown: CancellationToken) {
         let mut views = self.cluster.subscribe();
-        let mut shared = None;
+        let (mut shared, mut last_swept) = (None, Settings::default());
         loop {
             let view = views.borrow_and_update().clone();
             let flushed = last_flush(&view);
@@ -100,7 +101,11 @@ impl LocalReplica {
             let has_news = std::mem::replace(&mut shared, now_shared) != shared && flushed > 0;
             let dropped = async {
                 if flushed > self.swept() || has_news {
-                    self.drop_flushed(&view).await;
+                    let settings = view.record().map(|it| it.settings().clone()).unwrap_or_default();
+                    for keyspace in to_sweep(&last_swept, &settings) {
+                        self.drop_flushed(&view, keyspace).await;
+                    }
+                    last_swept = settings;
                     self.swept.send_replace(flushed);
                 }
             };
@@ -126,15 +131,17 @@ impl LocalReplica {
         self.cluster.glance().vnode_of(key.as_bytes()) != Some(vnode)
     }
 
-    async fn drop_flushed(&self, view: &ClusterView) {
+    /// Of one `keyspace`, or of all.
+    async fn drop_flushed(&self, view: &ClusterView, keyspace: Option<Keyspace>) {
         let vnodes = view.record().map_or(0, |record| record.table().vnodes());
         let mut looked_through = 0;
         // Of all vnodes: what is held of one that is not owned any more is gone as well.
         for vnode in (0..vnodes).map(Vnode) {
             let mut after = None;
             loop {
-                let (page, next) = self.store.scan_held(vnode, after, limits::FLUSH_PAGE_BYTES, self.now());
-                for (key, held) in &page {
+                let Scanned { entries, next, examined } =
+                    self.store.scan_some(vnode, keyspace, after, limits::FLUSH_PAGE_BYTES, self.now());
+                for (key, held) in &entries {
                     let tag = held.rank().tag;
                     // A write may have come just before its database changed its slots.
                     if self.is_gone(view, key.as_bytes(), tag) || self.is_misplaced(vnode, key) {
@@ -142,7 +149,7 @@ impl LocalReplica {
                     }
                 }
                 // Looking at an empty vnode costs something, too.
-                looked_through += 1 + page.len();
+                looked_through += 1 + examined;
                 if looked_through >= limits::FLUSH_PAGE_ENTRIES {
                     looked_through = 0;
                     tokio::task::yield_now().await;
@@ -156,6 +163,23 @@ impl LocalReplica {
     }
 }
 
+/// The keyspaces in which more may be gone `now` than `before`. `None` stands for all of them, in a single walk.
+fn to_sweep(before: &Settings, now: &Settings) -> Vec<Option<Keyspace>> {
+    let flushes = |settings: &Settings, keyspace: Keyspace| {
+        let namespaces = settings
+            .namespaces()
+            .iter()
+            .filter(|it| it.flush_tag > 0 && Keyspace::of(&it.prefix) == keyspace);
+        let of_prefixes: Vec<(Bytes, u64)> = namespaces.map(|it| (it.prefix.clone(), it.flush_tag)).collect();
+        (settings.flush_of(keyspace.prefix()), of_prefixes, settings.single_slots().get(keyspace))
+    };
+    let has_changed = |keyspace: &Keyspace| flushes(before, *keyspace) != flushes(now, *keyspace);
+    match Keyspace::all().all(|keyspace| has_changed(&keyspace)) {
+        true => vec![None],
+        false => Keyspace::all().filter(has_changed).map(Some).collect(),
+    }
+}
+
 /// The last flush that was about `key`.
 pub(super) fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
     view.record()?.settings().flush_of(key.as_bytes())
@@ -164,4 +188,34 @@ pub(super) fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
 /// The tag bits of the last flush of anything, 0 if there was none.
 pub(super) fn last_flush(view: &ClusterView) -> u64 {
     view.record().and_then(|record| record.settings().last_flush()).map_or(0, Tag::to_bits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sweep_covers_the_keyspaces_that_were_flushed_since_the_last_one() {
+        let (tag, keyspace) =
+            (|bits| Tag::from_bits(bits).unwrap(), |index: u8| Keyspace::new(index).unwrap());
+        let mut settings = Settings::default();
+        let mut swept_after = |change: &dyn Fn(&Settings) -> Settings| {
+            let next = change(&settings);
+            to_sweep(&std::mem::replace(&mut settings, next), &settings)
+        };
+        assert_eq!(swept_after(&|it| it.with_flush(&Bytes::new(), tag(10)).unwrap()), [None]);
+        for (index, bits) in [(1, 20), (0, 21), (1, 22)] {
+            let swept = swept_after(&|it| it.with_keyspace_flush(keyspace(index), tag(bits)).unwrap());
+            assert_eq!(swept, [Some(keyspace(index))]);
+        }
+        // The flush of another region may be older than the last one here.
+        let of_two = |it: &Settings| {
+            let prefix = keyspace(3).key(b"user:").unwrap().into_bytes();
+            it.with_flush(&"page:".into(), tag(30)).unwrap().with_flush(&prefix, tag(15)).unwrap()
+        };
+        assert_eq!(swept_after(&of_two), [Some(keyspace(0)), Some(keyspace(3))]);
+        assert_eq!(swept_after(&|it| it.with_single_slot(keyspace(4), Some(7), 31)), [Some(keyspace(4))]);
+        assert_eq!(swept_after(&Settings::clone), []);
+        assert_eq!(swept_after(&|it| it.with_flush(&Bytes::new(), tag(40)).unwrap()), [None]);
+    }
 }

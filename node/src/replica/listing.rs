@@ -1,8 +1,8 @@
 //! The keys a node holds, page by page.
 
 use super::LocalReplica;
-use crate::limits;
-use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, ValueType, Vnode};
+use crate::{limits, store::Scanned};
+use shoal_proto::types::{Key, KeyListing, KeysPage, PullCursor, Refusal, ValueType, Vnode};
 
 /// The next page of a listing. Only memory that is trusted is listed, and only to who knows whose it is.
 ///
@@ -10,7 +10,7 @@ use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusa
 /// hashes begin alike: where it ended is told by the beginning of a hash.
 pub(super) fn list_keys(replica: &LocalReplica, listing: &KeyListing) -> Result<KeysPage, Refusal> {
     replica.may_be_pulled(&listing.vnodes, listing.source_generation)?;
-    // An empty database beside a large one needs no walk.
+    // An empty database may still have many tombstones.
     if replica.store.keyspace_sizes()[listing.keyspace.index()].entries == 0 {
         return Ok(KeysPage::default());
     }
@@ -55,17 +55,17 @@ impl Pages<'_> {
             let full = self.is_full() && self.examined > limits::SCAN_VNODE_ENTRIES;
             // One entry beyond a full page tells whether the page may end here.
             let max_bytes = if full { 1 } else { self.step_bytes() };
-            let (entries, next) = self.replica.store.scan_held(vnode, after, max_bytes, self.replica.now());
-            if entries.is_empty() {
-                return true;
-            }
-            if full && after.zip(next).is_some_and(|(last, next)| position(last) != position(next)) {
+            let (store, keyspace) = (&self.replica.store, Some(self.listing.keyspace));
+            let Scanned { entries, next, examined } =
+                store.scan_some(vnode, keyspace, after, max_bytes, self.replica.now());
+            self.examined += examined;
+            let following = || next.map(|next| entries.first().map_or(next, |(key, _)| store.hash(key)));
+            if full && after.zip(following()).is_some_and(|(last, next)| position(last) != position(next)) {
                 self.page.next = after.map(|hash| PullCursor { vnode, hash });
                 return false;
             }
             let view = self.replica.cluster.view();
             for (key, held) in entries {
-                self.examined += 1;
                 let gone = self.replica.is_gone(&view, key.as_bytes(), held.rank().tag);
                 if !gone && held.value_type().is_some_and(|value_type| self.wants(&key, value_type)) {
                     self.bytes += key.as_bytes().len() + size_of::<Key>();
@@ -87,8 +87,7 @@ impl Pages<'_> {
     }
 
     fn wants(&self, key: &Key, value_type: ValueType) -> bool {
-        Keyspace::of(key.as_bytes()) == self.listing.keyspace
-            && self.listing.value_type.is_none_or(|wanted| wanted == value_type)
+        self.listing.value_type.is_none_or(|wanted| wanted == value_type)
             && self
                 .listing
                 .slot
@@ -104,4 +103,49 @@ fn position(hash: u64) -> u64 {
 /// The last hash that a cursor cannot tell from this one.
 fn end_of_position(hash: u64) -> u64 {
     hash | (u64::MAX >> KeyListing::POSITION_BITS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support;
+    use shoal_proto::types::{Cause, Entry, Keyspace, Tag, UnixMillis, Value};
+
+    const NOW: UnixMillis = UnixMillis(1_000);
+
+    #[test]
+    fn a_small_database_takes_one_page_beside_a_large_one_and_large_ones_are_listed_whole() {
+        let replica = test_support::replica(16 << 20, NOW);
+        let databases =
+            [(0, 30_000), (1, 3), (2, 5_000)].map(|(index, keys)| (Keyspace::new(index).unwrap(), keys));
+        let keys = |keyspace: Keyspace, count| {
+            (0..count).map(move |n: u32| keyspace.key(n.to_string().as_bytes()).unwrap())
+        };
+        for key in databases.into_iter().flat_map(|(keyspace, count)| keys(keyspace, count)) {
+            let entry = Entry::live(Tag::FIRST, 0, None, Value::new("v").unwrap());
+            replica.store.put(Vnode(0), &key, entry, Cause::User, NOW);
+        }
+        let pages = databases.map(|(keyspace, count)| {
+            let mut listing = KeyListing {
+                vnodes: vec![Vnode(0)],
+                slot: None,
+                keyspace,
+                value_type: None,
+                after: None,
+                limit: limits::SCAN_KEYS,
+                source_generation: replica.cluster.me().generation,
+            };
+            let mut pages = Vec::new();
+            while pages.is_empty() || listing.after.is_some() {
+                let KeysPage { keys, next } = list_keys(&replica, &listing).unwrap();
+                pages.push(keys);
+                listing.after = next;
+            }
+            let mut expected = Vec::from_iter(keys(keyspace, count));
+            expected.sort_by_key(|key| replica.store.hash(key));
+            assert!(pages.concat() == expected, "{keyspace:?}");
+            pages.len()
+        });
+        assert_eq!(pages[1], 1);
+    }
 }

@@ -4,6 +4,7 @@ use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
     doubts::Doubts,
+    occupancy::Occupancy,
     policy::Spared,
     regions,
     watermarks::Marks,
@@ -21,6 +22,7 @@ const SUMMED_AT_ONCE: usize = 1024;
 pub(crate) struct Agreement {
     pub(crate) marks: Marks,
     pub(crate) digests: Digests,
+    pub(crate) occupancy: Occupancy,
     /// Set if there are other regions.
     pub(crate) retention: OnceLock<regions::Retention>,
     /// The shards whose guarded tombstones exceed their room.
@@ -36,13 +38,14 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    pub(crate) fn new(vnodes: u16, digests: Digests) -> Self {
+    pub(crate) fn new(vnodes: u16, shard_bits: u32, digests: Digests) -> Self {
         let (crowded_shards, shards_full_of_locks, doubts, evicts_shared_keys, has_gaps) = Default::default();
         let (marks, other_homes) =
             (Marks::new(vnodes), (0..vnodes).map(|_| AtomicBool::new(false)).collect());
         Self {
             marks,
             digests,
+            occupancy: Occupancy::new(vnodes, shard_bits),
             retention: OnceLock::new(),
             crowded_shards,
             shards_full_of_locks,

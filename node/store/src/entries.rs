@@ -14,7 +14,7 @@ use super::{
     body::{Body, Form, Shelf},
     class::{self, Class},
     fault,
-    index::Index,
+    index::{Index, Spot},
     links::{Chain, Ends},
     list::last_change,
     order::{CHAINS, GUARDED, LISTS, Order, STUBS, TOMBSTONES},
@@ -464,6 +464,38 @@ impl Entries {
         let mut ahead = self.index.walk(vnode, after).map(|(_, at)| self.arena.prefetch(at, WALKED_BYTES));
         ahead.by_ref().take(WALK_AHEAD).for_each(drop);
         self.index.walk(vnode, after).inspect(move |_| ahead.next().unwrap_or(())).filter(of_vnode)
+    }
+
+    /// The same for the entries at some ascending `spots`.
+    pub(super) fn walk_spots(
+        &self,
+        spots: &[Spot],
+        vnode: Vnode,
+        after: u64,
+    ) -> impl Iterator<Item = (u16, Loc)> {
+        let distinct = self.spots_within(spots, vnode, after).chunk_by(Spot::eq);
+        distinct.flat_map(|same| self.index.at(same[0])).filter(move |(_, at)| self.is_in(*at, vnode))
+    }
+
+    /// Those of some ascending `spots` that such a walk visits.
+    pub(super) fn spots_within<'a>(&self, spots: &'a [Spot], vnode: Vnode, after: u64) -> &'a [Spot] {
+        let (first, last) = (self.spot(vnode, after), self.spot(vnode, u64::MAX));
+        &spots[spots.partition_point(|it| *it < first)..spots.partition_point(|it| *it <= last)]
+    }
+
+    pub(super) fn spot(&self, vnode: Vnode, hash: u64) -> Spot {
+        self.index.spot(vnode, hash)
+    }
+
+    /// See [`Index::spots`].
+    pub(super) fn spots(&self) -> impl Iterator<Item = (Spot, Loc)> {
+        self.index.spots()
+    }
+
+    /// See [`Index::table_len`].
+    #[inline]
+    pub(super) fn table_len(&self, vnode: Vnode) -> u32 {
+        self.index.table_len(vnode)
     }
 
     fn push_first(&mut self, at: Loc, list: usize) {

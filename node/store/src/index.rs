@@ -26,6 +26,14 @@ const CHANGE_STEP_BITS: u32 = 10;
 const BLOCK_HEADER: usize = 8;
 const BLOCK_STEP: usize = 16;
 
+/// A table, and a mark in it. It says where a key is found, however its entry moves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Spot(u16, u16);
+
+pub(super) fn table_count(vnodes: u16) -> usize {
+    vnodes.clamp(1, MAX_TABLES).into()
+}
+
 pub(super) struct Index {
     tables: Box<[Table]>,
     /// For each table, the latest change that it has ever held.
@@ -39,7 +47,7 @@ pub(super) struct Index {
 
 impl Index {
     pub(super) fn new(vnodes: u16, shared_bits: u32) -> Self {
-        let tables: Box<[Table]> = (0..vnodes.clamp(1, MAX_TABLES)).map(|_| Table::default()).collect();
+        let tables: Box<[Table]> = (0..table_count(vnodes)).map(|_| Table::default()).collect();
         let changed: Box<[u32]> = tables.iter().map(|_| 0).collect();
         let bytes = (size_of_val(&*tables) + size_of_val(&*changed)) as u64;
         Self { tables, changed, vnodes, shared_bits, bytes }
@@ -117,6 +125,27 @@ impl Index {
     /// kept of it: in ascending order of these bits, which come with them.
     pub(super) fn walk(&self, vnode: Vnode, after: u64) -> impl Iterator<Item = (u16, Loc)> {
         self.tables[self.table(vnode)].walk(self.mark(after))
+    }
+
+    /// The entries at a spot, with its mark.
+    pub(super) fn at(&self, Spot(table, mark): Spot) -> impl Iterator<Item = (u16, Loc)> {
+        self.tables[usize::from(table)].walk(mark).take_while(move |(other, _)| *other == mark)
+    }
+
+    pub(super) fn spot(&self, vnode: Vnode, hash: u64) -> Spot {
+        Spot(self.table(vnode) as u16, self.mark(hash))
+    }
+
+    /// All entries, in the order of their spots.
+    pub(super) fn spots(&self) -> impl Iterator<Item = (Spot, Loc)> {
+        let tables = (0..).zip(&self.tables);
+        tables.flat_map(|(number, table)| table.walk(0).map(move |(mark, at)| (Spot(number, mark), at)))
+    }
+
+    /// How many entries the vnode has, together with the others that share its table.
+    #[inline]
+    pub(super) fn table_len(&self, vnode: Vnode) -> u32 {
+        self.tables[self.table(vnode)].len
     }
 
     #[cfg(test)]

@@ -21,8 +21,8 @@
 //! Owners agree on each vnode up to its [`Watermarks`] by comparing [`Digest`]s: see [`Store::seal`]. A value that is
 //! evicted before that leaves an eviction record.
 //!
-//! A key's hash chooses its shard, which spreads a hot vnode over all locks. In return the store visits every shard to list,
-//! count or drop a vnode.
+//! A key's hash chooses its shard, which spreads a hot vnode over all locks. In return the store visits many shards to list,
+//! count or drop a vnode: all that `occupancy.rs` names. `census.rs` knows where the keys of a small keyspace are.
 //!
 //! - **Shards.** A store has at least 8 shards, so that threads rarely wait, unless that leaves less than 16 MiB to each. A
 //!   shard can grow to 96 MiB when the limit is raised.
@@ -70,6 +70,7 @@ mod compression;
 mod copies;
 mod digest;
 mod doubts;
+mod effort;
 mod entries;
 mod fault;
 mod flash;
@@ -82,6 +83,7 @@ mod list;
 mod listener;
 mod loan;
 mod long;
+mod occupancy;
 mod order;
 mod policy;
 mod popularity;
@@ -130,6 +132,8 @@ pub use snapshot::{Compressed, Restore, RoomSince, SavedPage};
 #[doc(hidden)]
 pub use spared::Footprint;
 pub use stats::{EvictedFor, Refused, StoreStats};
+#[doc(hidden)]
+pub use walks::Scanned;
 pub use watermarks::Watermarks;
 pub use writes::{PutOutcome, weight};
 
@@ -240,9 +244,9 @@ impl Store {
         } = config;
         let count = shard_count(max_bytes);
         let digests = Digests::new(vnodes, Bucket::new(bucket));
-        let agreement = Arc::new(Agreement::new(vnodes, digests));
-        let common_bytes =
-            (agreement.marks.bytes() + agreement.digests.bytes()) / count + Totals::SHARD_BYTES;
+        let agreement = Arc::new(Agreement::new(vnodes, count.ilog2(), digests));
+        let shared_bytes = agreement.marks.bytes() + agreement.digests.bytes() + agreement.occupancy.bytes();
+        let common_bytes = shared_bytes / count + Totals::SHARD_BYTES;
         let layout = Layout { vnodes, seed, common_bytes, shared_bits: count.ilog2(), policy };
         let limits = shard_limits(max_bytes / count, tombstone_share, tombstone_life);
         let slack = Arc::new(Slack::new(max_bytes));

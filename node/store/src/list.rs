@@ -51,8 +51,6 @@ pub(super) fn last_change(version: &Version) -> UnixMillis {
 /// One page of the entries whose change tags lie in a range, in ascending order of hash.
 pub struct List {
     pub(super) filter: Filter,
-    /// The entries that were looked at for it.
-    pub(super) examined: usize,
     all: Vec<(u64, ListItem)>,
     last: Option<u64>,
     bytes: usize,
@@ -67,12 +65,21 @@ impl List {
     #[must_use]
     pub fn new(wanted: Wanted, above: Option<Tag>, through: Tag, after: Option<u64>, max: usize) -> Self {
         let filter = Filter { wanted, above, through };
-        Self { filter, examined: 0, all: Vec::new(), last: after, bytes: 0, max }
+        Self { filter, all: Vec::new(), last: after, bytes: 0, max }
     }
 
     /// The hash beyond which to go on.
     pub(super) fn last(&self) -> Option<u64> {
         self.last
+    }
+
+    /// Nothing more belongs on it up to this hash.
+    pub(super) fn skip_to(&mut self, hash: u64) {
+        self.last = Some(hash);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
 
     /// As for a [`Page`](super::scan::Page): none of the last one's hash is refused.

@@ -1,7 +1,7 @@
 //! Use counts and times of reads, by the hashes of keys. Nothing here copies a key or a value.
 
 use super::Store;
-use shoal_proto::types::{UnixMillis, Vnode};
+use shoal_proto::types::UnixMillis;
 
 /// How many use counts are prefetched and read under one lock.
 const TOGETHER: usize = 32;
@@ -11,18 +11,6 @@ impl Store {
     #[doc(hidden)]
     pub fn counts_uses(&self) -> bool {
         self.lock_shard(0).uses(0).is_some()
-    }
-
-    /// The hashes of the values of `vnode` beyond `after`, ascending. Fewer than `most` means that these are all.
-    #[doc(hidden)]
-    pub fn hashes(&self, vnode: Vnode, after: Option<u64>, most: usize) -> Vec<u64> {
-        let (mut hashes, mut beyond) = (Vec::new(), after);
-        for number in after.map_or(0, |hash| self.shard_number(hash))..self.shards.len() {
-            if !self.shards.look(number).add_hashes(vnode, beyond.take(), most, &mut hashes) {
-                break;
-            }
-        }
-        hashes
     }
 
     /// The use count of each; none at all unless the store [counts uses](Self::counts_uses).

@@ -2,7 +2,7 @@
 
 use crate::{Compressed, cold::Held};
 use bytes::{Bytes, BytesMut};
-use shoal_proto::types::{Entry, Key};
+use shoal_proto::types::{Entry, Key, Keyspace};
 
 /// The bytes that an entry takes on the wire beyond key and value, roughly.
 const ENVELOPE_BYTES: usize = 48;
@@ -14,6 +14,8 @@ pub(super) struct Page {
     entries: Vec<(Key, Held)>,
     /// A page that has this list takes compressed strings as they lie.
     pub(super) compressed: Option<Vec<Compressed>>,
+    /// A page that has one takes only its keys.
+    pub(super) keyspace: Option<Keyspace>,
     /// Hash of the last entry, of this page or the one before.
     last: Option<u64>,
     bytes: usize,
@@ -26,6 +28,7 @@ impl Page {
         Self {
             entries: Vec::new(),
             compressed: None,
+            keyspace: None,
             last: after,
             bytes: 0,
             max_bytes,
@@ -36,6 +39,11 @@ impl Page {
     /// The hash beyond which to go on.
     pub(super) fn last(&self) -> Option<u64> {
         self.last
+    }
+
+    /// Nothing more belongs on it up to this hash.
+    pub(super) fn skip_to(&mut self, hash: u64) {
+        self.last = Some(hash);
     }
 
     /// Whether an entry may be added. One of the last entry's hash is never refused: the next page begins after that

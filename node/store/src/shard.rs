@@ -7,6 +7,7 @@ mod doubts;
 mod edited;
 mod eviction_records;
 mod imports;
+mod keyspaces;
 mod listing;
 mod locks;
 mod refetch;
@@ -29,6 +30,7 @@ use super::{
     census::Census,
     class,
     cold::{Held, Stub},
+    effort::Effort,
     entries::{Entries, New, Sum},
     fault,
     flash::Flash,
@@ -420,13 +422,9 @@ impl Shard {
         PutOutcome::Stored { was_live }
     }
 
-    /// Adds entries of `vnode` that follow the page's last one, until it is full; says whether all fitted.
-    pub(super) fn scan(&self, vnode: Vnode, after: u64, now: UnixMillis, page: &mut Page) -> bool {
-        let from = page.last();
-        self.in_order(self.entries.walk(vnode, after), from, |hash, at| {
-            if record::is_eviction_record(self.entries.head(at)) {
-                return true;
-            }
+    /// Adds the entries of a `walk` that follow the page's last one, until it is full; says whether all fitted.
+    fn add_to_page(&self, walk: impl Iterator<Item = (u16, Loc)>, now: UnixMillis, page: &mut Page) -> bool {
+        self.in_order(walk, page.last(), |hash, at| {
             let has_room = page.has_room(hash);
             if has_room && !self.scan_compressed(at, hash, now, page) {
                 let (key, held) = match self.entries.small_string(at) {
@@ -624,7 +622,7 @@ impl Shard {
     fn used(&self) -> u64 {
         let tables = self.read_times.bytes() + self.cooling.bytes() + self.read_from_flash.bytes();
         let for_copies = self.copies.as_ref().map_or(0, |it| it.recent.bytes()) + self.refetches.bytes();
-        self.entries.bytes() + self.policy.bytes() + tables + for_copies + self.fixed
+        self.entries.bytes() + self.policy.bytes() + tables + for_copies + self.census.bytes() + self.fixed
     }
 
     /// Including stubs.
@@ -717,7 +715,7 @@ impl Shard {
             Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => self.list_of_tombstone(&new.fields),
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
-        self.census.add(new.key, &new.fields);
+        self.note_added(new);
         self.prefixes.add(&self.entries, at);
         self.wheel.add(&mut self.entries, at);
         self.notify_change(new);
@@ -734,10 +732,7 @@ impl Shard {
         let Some((at, old)) = self.rewrite(at, new) else {
             return self.note_lost((new.key.len() + new.fields.value_len) as u64);
         };
-        if self.census.is_used() {
-            self.census.remove(new.key, &before);
-            self.census.add(new.key, &new.fields);
-        }
+        self.census.replace(new.key, &before, &new.fields);
         self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
         self.notify_change(new);
         if new.fields.kind != Kind::Value {
@@ -825,9 +820,7 @@ impl Shard {
         {
             listener.changed(hash, &self.entries.key(at));
         }
-        if self.census.is_used() {
-            self.census.remove(self.entries.key_start(at), fields);
-        }
+        self.note_removed(at, fields, hash);
         self.prefixes.remove(&self.entries, at);
         self.forget_due(at);
         self.entries.remove(at, fields.vnode, hash);
@@ -880,6 +873,7 @@ impl Shard {
     /// Checks that all structures agree and that the limits hold.
     pub(super) fn check(&self) {
         self.entries.check(wheel::BUCKETS);
+        self.census.check(&self.entries);
         assert_eq!(self.eviction_records, self.entries.count_eviction_records());
         let has_evictable = self.values().count > self.entries.sum(SPARED).count;
         assert!(

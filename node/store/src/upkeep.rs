@@ -85,10 +85,14 @@ impl Store {
     #[doc(hidden)]
     pub fn clear_some(&self, vnode: Vnode) -> bool {
         let mut budget = CLEARED_AT_ONCE;
-        for mut shard in self.shards.lock_each() {
+        for number in self.agreement.occupancy.shards(vnode, None, 0) {
+            let mut shard = self.shards.lock(number);
             budget -= shard.clear_vnode(vnode, budget);
             if budget == 0 {
                 return false;
+            }
+            if shard.is_vacant(vnode, None) {
+                self.agreement.occupancy.remove(vnode, None, number);
             }
         }
         self.agreement.marks.reset(vnode);

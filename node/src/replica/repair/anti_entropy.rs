@@ -6,7 +6,7 @@
 use super::RepairSource;
 use crate::{
     limits,
-    replica::{flush::last_flush, regions::no_regions},
+    replica::{flush::last_flush, postponed::Postponed, regions::no_regions},
     store::{List, Loads, Wanted},
 };
 use shoal_membership::{ClusterView, hooks::buggify};
@@ -14,6 +14,7 @@ use shoal_proto::types::{
     Cause, Entry, Fence, Key, Listing, Refusal, ReplicaAnswer, Round, RoundAction, RoundState, Summarize,
     Tag, Trust, Version, Vnode, VnodeSummary,
 };
+use std::ops::ControlFlow;
 
 impl RepairSource<'_> {
     /// Takes a step of a pass, for each vnode by itself.
@@ -84,19 +85,34 @@ impl RepairSource<'_> {
         RoundState { took_part: true, settled, sum: sum.sum, count: sum.count }
     }
 
-    /// A page of what is held and not settled.
+    /// Begins a page of what is held and not settled.
     pub(in crate::replica) fn list(
         &self,
         stamp: Option<&Fence>,
         listing: Listing,
         wanted: Wanted,
-    ) -> Result<ReplicaAnswer, Refusal> {
-        self.take_part_or_refuse(stamp, listing.vnode)?;
+    ) -> Result<ReplicaAnswer, Box<Postponed>> {
         let limit = (listing.limit as usize).clamp(1, limits::ROUND_PAGE);
         let Listing { vnode, above, through, after, .. } = listing;
-        let (page, next) =
-            self.store.fill(vnode, List::new(wanted, above, through, after, limit), self.local.now());
-        Ok(ReplicaAnswer::Listed { page, more: next.is_some() })
+        self.list_on(stamp, vnode, List::new(wanted, above, through, after, limit))
+    }
+
+    /// Takes a step towards that page. The answer cannot say how far a walk has come, so a long one is postponed until the page is full.
+    pub(in crate::replica) fn list_on(
+        &self,
+        stamp: Option<&Fence>,
+        vnode: Vnode,
+        list: List,
+    ) -> Result<ReplicaAnswer, Box<Postponed>> {
+        if let Err(refusal) = self.take_part_or_refuse(stamp, vnode) {
+            return Ok(ReplicaAnswer::Refused(refusal));
+        }
+        match self.store.fill_some(vnode, list, self.local.now()) {
+            ControlFlow::Break((page, next)) => Ok(ReplicaAnswer::Listed { page, more: next.is_some() }),
+            ControlFlow::Continue(list) => {
+                Err(Box::new(Postponed::Listing { stamp: stamp.cloned(), vnode, list }))
+            }
+        }
     }
 
     /// The entries under these hashes, as far as they are held.

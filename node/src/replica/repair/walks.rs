@@ -28,7 +28,7 @@ impl RepairSource<'_> {
 pub(in crate::replica) async fn get_entries(local: Arc<LocalReplica>, peer: NodeId, walk: Walk) -> Reply {
     let mut answer = match local.try_handle(None, pull(peer, walk)) {
         Ok(answer) => answer,
-        Err(postponed) => local.wait_for_disk(postponed).await,
+        Err(postponed) => local.wait_for(postponed).await,
     };
     local.shorten_answer(&Asked::Other, &mut answer);
     Reply::GetEntries(entries_of(answer, local.store.is_whole()))

@@ -5,29 +5,26 @@ use crate::list::{List, ListItem, Wanted};
 use shoal_proto::types::Listed;
 
 impl Shard {
-    /// Adds the entries and eviction records of `vnode` to a list until that is full. Returns whether all fitted.
-    pub(crate) fn list(&self, vnode: Vnode, after: u64, list: &mut List) -> bool {
-        let (filter, mut examined) = (list.filter, 0);
+    /// Adds the entries and eviction records of `vnode` to a list until that is full or the effort is spent. False if it is full.
+    pub(crate) fn list(&self, vnode: Vnode, after: u64, list: &mut List, effort: &mut Effort) -> bool {
+        let filter = list.filter;
         let wants_all = filter.wanted != Wanted::EvictionRecords;
         if !(wants_all || self.eviction_records.count > 0)
             || filter.above.is_some_and(|above| !self.entries.may_have_changed(vnode, above.millis()))
         {
             return true;
         }
-        let wanted = self.entries.walk(vnode, after).filter(|(_, at)| {
-            examined += 1;
+        let wanted = effort.bound(self.entries.walk(vnode, after)).filter(|(_, at)| {
             (wants_all || record::is_eviction_record(self.entries.head(*at)))
                 && filter.includes(&self.entries.rank(*at))
         });
-        let has_all = self.in_order(wanted, list.last(), |hash, at| {
+        self.in_order(wanted, list.last(), |hash, at| {
             let has_room = list.has_room(hash);
             if has_room {
                 list.add(hash, self.listed(at));
             }
             has_room
-        });
-        list.examined += examined;
-        has_all
+        })
     }
 
     /// See [`Store::lacks`](crate::Store::lacks).

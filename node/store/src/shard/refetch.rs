@@ -22,6 +22,10 @@ impl Refetches {
         size_of_val(&*self.served) as u64
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.asked.is_empty()
+    }
+
     /// Rejects the value of the key, if one is on its way.
     #[inline]
     pub(super) fn cancel(&mut self, hash: u64) {
@@ -61,6 +65,7 @@ impl Shard {
         let begins = self.needs_refetch(vnode, hash) && !self.refetches.asked.contains_key(&hash);
         if begins {
             self.refetches.asked.insert(hash, true);
+            self.agreement.occupancy.add(vnode, None, hash);
         }
         begins
     }

@@ -11,6 +11,7 @@ mod scale;
 mod snapshots;
 mod sparing;
 mod stress;
+mod walks;
 
 use super::{
     body::Body, limits::STORE_SHARD_BYTES, listener::Listening, scan::Page, shard::Limits,
@@ -415,7 +416,7 @@ fn entries_are_walked_in_the_order_of_whole_hashes() {
     let mut after = None;
     loop {
         let mut page = Page::new(after, 1);
-        let end = shard.scan(HERE, after.unwrap_or(0), NOW, &mut page);
+        let end = shard.scan(HERE, after.unwrap_or(0), NOW, &mut page, &mut effort::Effort::unbounded());
         let (entries, next) = page.finish(end);
         assert!(entries.len() <= 1);
         seen.extend(entries.iter().map(|(key, _)| xxh3_64_with_seed(key.as_bytes(), 7)));
