@@ -178,11 +178,9 @@ def latency(machine: Machine) -> None:
     fill(node, 10 * FULL)
 
     def are_in_memory() -> bool:
-        """Whether too few hot values are on flash to show in a p99."""
-        turn(node, HOT, "--milliseconds=200")
         before = node.metric("flash_reads_total")
         check(connect(node), range(HOT))
-        return node.metric("flash_reads_total") - before < HOT / 500
+        return node.metric("flash_reads_total") == before
 
     def p99(*others: str) -> float:
         wait_for("reads have brought the hot values back from flash", are_in_memory)

@@ -38,7 +38,7 @@ use super::{
     listener::Listening,
     order::{GUARDED, STUBS, TOMBSTONES},
     policy::{
-        History, Policy, SPARED, Spared,
+        FirstReads, Policy, SPARED, Spared,
         steering::{Sample, Uses},
     },
     prefixes::PrefixBytes,
@@ -149,7 +149,7 @@ pub(super) struct Shard {
     cooling: Cooling,
     flash: Option<Arc<Flash>>,
     /// Values on flash that were read once.
-    read_from_flash: History,
+    read_from_flash: FirstReads,
     edited: Edited,
     refetches: Refetches,
     /// The bytes of victims that may still [stay](Shard::reprieve).
@@ -198,7 +198,7 @@ impl Shard {
             beyond: 0,
             cooling: Cooling::default(),
             flash: None,
-            read_from_flash: History::default(),
+            read_from_flash: FirstReads::default(),
             edited: Edited::default(),
             refetches: Refetches::default(),
             reprieve: 0,

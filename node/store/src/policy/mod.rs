@@ -20,7 +20,7 @@ mod w_tiny_lfu;
 
 pub(super) use choice::{CopyLists, Spared};
 pub use choice::{EvictionPolicy, MemoryPolicy};
-pub(super) use history::History;
+pub(super) use history::{FirstReads, History};
 
 use super::{
     arena::Loc,

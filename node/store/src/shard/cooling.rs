@@ -7,7 +7,7 @@ use super::*;
 use crate::{
     compression::{Codec, Compression},
     limits::{COLD_KEY_BYTES, COMPRESSED_BYTES, PLAIN_PART, PLAIN_TIME},
-    policy::History,
+    policy::FirstReads,
 };
 use std::collections::VecDeque;
 
@@ -26,7 +26,7 @@ pub(super) struct Cooling {
     /// How far new rules have been applied to older values: a vnode, and the last hash in it.
     sweep: Option<(Vnode, Option<u64>)>,
     /// Compressed values that were read once.
-    read: History,
+    read: FirstReads,
 }
 
 /// A plain value in the queue.
