@@ -132,6 +132,9 @@ impl Driver {
                 ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 ticks
             });
+        let (news, mut seeds) = (self.launcher.filter.news.clone(), self.lookups.subscribe());
+        // While all seeds live and nobody is new, only the rounds wake it.
+        let mut is_alert = true;
         loop {
             tokio::select! {
                 biased;
@@ -139,7 +142,10 @@ impl Driver {
                 Ok(()) = views.changed() => {
                     let view = views.borrow_and_update().clone();
                     self.publish(agent, &view).await;
+                    is_alert = true;
                 }
+                Ok(()) = seeds.changed() => is_alert = true,
+                () = news.notified() => is_alert = true,
                 rates = cluster.key_rates().published() => agent.publish(vec![schema::hot(&rates)]).await,
                 () = agent.changed() => self.observe(agent).await,
                 // Nodes that are known and not alive do not announce themselves.
@@ -148,12 +154,14 @@ impl Driver {
                     self.observe(agent).await;
                     self.greet_members(agent);
                 }
-                _ = greetings.tick() => {
-                    if self.is_attentive() {
+                _ = greetings.tick(), if is_alert => {
+                    let is_attentive = self.is_attentive();
+                    if is_attentive {
                         self.observe(agent).await;
                     }
-                    self.greet_seed(agent);
+                    let may_lack_seeds = self.greet_seed(agent);
                     self.follow_claim();
+                    is_alert = is_attentive || may_lack_seeds || self.probing.is_some();
                 }
             }
         }
@@ -209,13 +217,17 @@ impl Driver {
         }
     }
 
-    fn greet_seed(&mut self, agent: &Agent) {
+    /// Returns false if it has found all seeds alive.
+    fn greet_seed(&mut self, agent: &Agent) -> bool {
         if self.lookups.are_only(self.launcher.introduction.advertise) {
             self.launcher.filter.with(|filter, _| filter.allegiance.await_no_seed());
         }
-        if self.is_on_shift(0) {
-            self.greeted[0] = self.greet(agent, self.lookups.addresses(), self.greeted[0], 1);
+        if !self.is_on_shift(0) {
+            return true;
         }
+        let silent = self.silent(self.lookups.addresses());
+        self.greeted[0] = self.greet(agent, &silent, self.greeted[0], 1);
+        !silent.is_empty()
     }
 
     fn greet_members(&mut self, agent: &Agent) {
@@ -224,7 +236,7 @@ impl Driver {
         }
         let seeds = self.lookups.addresses();
         let members = self.book.addresses().into_iter().filter(|address| !seeds.contains(address));
-        self.greeted[1] = self.greet(agent, members.collect(), self.greeted[1], GREETED);
+        self.greeted[1] = self.greet(agent, &self.silent(members.collect()), self.greeted[1], GREETED);
     }
 
     /// Counts a tick of one kind of greetings. Returns whether this node greets at it.
@@ -239,8 +251,11 @@ impl Driver {
         xxh3_64(self.launcher.introduction.node.as_str().as_bytes()) as usize % nodes.div_ceil(SHIFT).max(1)
     }
 
-    /// Greets the next `most` of the `addresses` at which nobody lives, as far as is known. Returns the next `turn`.
-    fn greet(&self, agent: &Agent, mut addresses: BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
+    /// Those of the `addresses` at which nobody lives, as far as is known.
+    fn silent(&self, mut addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+        if addresses.is_empty() {
+            return addresses;
+        }
         let view = self.launcher.cluster.view();
         // Streams tell of a death before the failure detector does, and of a new start before gossip does.
         let members = BTreeMap::from_iter(view.members().iter().map(|it| (&it.node_id, it)));
@@ -251,6 +266,11 @@ impl Driver {
         for address in live.filter_map(|node| node.addresses.gossip.parse().ok()) {
             addresses.remove(&address);
         }
+        addresses
+    }
+
+    /// Greets the next `most` of the `addresses`. Returns the next `turn`.
+    fn greet(&self, agent: &Agent, addresses: &BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
         let count = most.min(addresses.len());
         // Nodes that start together begin at different seeds.
         let first = turn + SHIFT * self.shift_among(addresses.len());

@@ -55,6 +55,10 @@ impl Filter {
     /// The payloads of the datagrams that carry a message of chitchat.
     pub(super) fn outgoing(&mut self, to: SocketAddr, bytes: &[u8], now: Duration) -> Vec<Vec<u8>> {
         let Some(mut message) = Message::decode(bytes) else { return Vec::new() };
+        if message.kind == Kind::Ack && message.rest == NO_DELTA {
+            // Nobody waits for it, so it would only wake its receiver.
+            return Vec::new();
+        }
         if self.claim.is_probing(now) {
             message.entries.clear();
         } else if let Some(own) = message.entries.iter().find(|entry| entry.name == self.claim.name) {

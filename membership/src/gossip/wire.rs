@@ -2,13 +2,13 @@
 
 use super::{
     filter::{Filter, Passed, Verdict},
-    parts::Assembly,
+    parts::{Arrival, Assembly},
     sealed_socket::{LOG_INTERVAL, SealedSocket},
 };
 use crate::LogGate;
 use parking_lot::Mutex;
 use std::{fmt::Display, io, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 use tracing::warn;
 
 /// The parts of a message leave together. They are awaited for this fraction of an interval.
@@ -20,17 +20,30 @@ pub(super) struct SharedFilter {
     // Held for one message, never across an await.
     filter: Arc<Mutex<Filter>>,
     began: Instant,
+    /// A new start has greeted this node, or a rival is known.
+    pub(super) news: Arc<Notify>,
 }
 
 impl SharedFilter {
     pub(super) fn new(filter: Filter) -> Self {
-        Self { filter: Arc::new(Mutex::new(filter)), began: Instant::now() }
+        Self { filter: Arc::new(Mutex::new(filter)), began: Instant::now(), news: Arc::default() }
     }
 
     /// Does `work` with the filter and the time. That is read under the lock, so it never runs backwards.
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Filter, Duration) -> T) -> T {
         let mut filter = self.filter.lock();
         work(&mut filter, self.began.elapsed())
+    }
+
+    fn incoming(&self, arrival: &Arrival) -> Verdict {
+        let known = |filter: &Filter| (filter.roster.greeted, filter.claim.rival());
+        self.with(|filter, now| {
+            let (before, verdict) = (known(filter), filter.incoming(arrival, now));
+            if known(filter) != before {
+                self.news.notify_one();
+            }
+            verdict
+        })
     }
 }
 
@@ -67,7 +80,7 @@ impl Wire {
                 continue;
             };
             let sender = arrival.origin.address;
-            match self.filter.with(|filter, now| filter.incoming(&arrival, now)) {
+            match self.filter.incoming(&arrival) {
                 Verdict::Pass(passed) => {
                     self.warn_of(&passed, sender);
                     if let Some(answer) = &passed.answer {

@@ -99,6 +99,16 @@ impl Node {
 }
 
 #[test]
+fn an_ack_is_sent_only_if_it_tells_something() {
+    let mut node = Node::member();
+    let datagrams = [NO_DELTA, &[2, 1, 0, 7, 0]].map(|rest| {
+        let ack = Message { kind: Kind::Ack, entries: Vec::new(), rest };
+        node.filter.outgoing(address(2), &ack.encode(), node.now).len()
+    });
+    assert_eq!(datagrams, [0, 1]);
+}
+
+#[test]
 fn a_later_start_counts_at_once_at_the_same_address_and_elsewhere_after_a_silence() {
     let mut node = Node::member();
     node.hears(SENIOR, &[entry("a", 1, 2, 10)]);
