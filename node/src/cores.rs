@@ -5,12 +5,13 @@
 //! numbers of threads. A peer's large batches spread over up to four cores.
 //!
 //! Requests come first on every core. Background work runs in the `slices` that its `budget` allows, and the `watchdog` names any task
-//! that still holds a core for long. Busy connections take `turns`.
+//! that still holds a core for long. Busy connections take `turns`. Periodic work shares its `ticks`.
 
 mod budget;
 pub(crate) mod pauses;
 pub(crate) mod permits;
 mod slices;
+mod ticks;
 mod turns;
 mod watchdog;
 
@@ -20,6 +21,7 @@ use shoal_peer::in_batches;
 pub(crate) use shoal_socket::Core;
 use slices::{CountRequests, Slices};
 use std::{sync::Arc, time::Duration};
+use ticks::Ticks;
 use tokio::{
     sync::Semaphore,
     task::{JoinHandle, yield_now},
@@ -40,6 +42,7 @@ pub(crate) struct Cores {
     turns: Arc<Turns>,
     watchdog: Arc<Watchdog>,
     pub(crate) pauses: Arc<pauses::Pauses>,
+    pub(crate) ticks: Ticks,
 }
 
 impl Cores {
@@ -66,6 +69,7 @@ impl Cores {
             turns: Arc::default(),
             watchdog: Arc::default(),
             pauses: Arc::default(),
+            ticks: Ticks::new(),
         }
     }
 

@@ -47,6 +47,8 @@ pub use shoal_peer::limits::{
     BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
+
+pub(crate) use shoal_peer::limits::FEW_PEERS;
 pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
 
 /// Plain reads and writes that a core may have under way at other nodes after a rest: those of one whole pipeline.

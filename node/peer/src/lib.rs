@@ -38,7 +38,8 @@ pub use forwarded::has_long_script;
 pub use handover::in_batches;
 pub use inbound::InboundLinks;
 pub use link::{
-    Awaited, Connect, ConnectError, Gathered, Landed, Link, LinkParts, PendingWrites, Resend, Resent, Ticket,
+    Awaited, Connect, ConnectError, Gathered, Handshakes, Landed, Link, LinkParts, PendingWrites, Resend,
+    Resent, Ticket,
 };
 pub use marks::long_keys;
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};

@@ -32,6 +32,10 @@ pub const WRITES: usize = 256;
 
 /// Attempts to connect to one peer that may be under way at once on each link.
 pub const PEER_CALLS: usize = 4;
+/// Handshakes that a node has begun with its peers, and not yet waited long for.
+pub const PEER_HANDSHAKES: usize = 32;
+/// A node with more peers asks each of them less often, and gives each more time.
+pub const FEW_PEERS: usize = 12;
 /// How long a peer may take to prove itself.
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
 /// Peer streams that have still to prove themselves at the same time; further ones are refused and tried again.

@@ -44,7 +44,7 @@ const OUTLIVED: Duration = Duration::from_secs(10);
 /// How long a peer that has restarted waits in the handshake until gossip tells of it.
 const SUCCESSION: Duration = Duration::from_secs(1);
 /// A stream of frames ends after one to two such periods without a frame. An idle link pings, and no request takes longer.
-const ABANDONED: Duration = Duration::from_secs(60);
+pub(crate) const ABANDONED: Duration = Duration::from_secs(60);
 /// How often a peer is told that its message is still arriving.
 const PROGRESS: Duration = Duration::from_millis(100);
 

@@ -8,7 +8,7 @@ use super::Coordinator;
 use crate::limits;
 use shoal_proto::types::Keyspace;
 use std::{sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How often the node notes that it runs.
@@ -28,7 +28,7 @@ impl Coordinator {
             if is_apart || resumed != before {
                 self.replicas.local.vnodes.misses.doubt();
             }
-            shutdown.run_until_cancelled(sleep(TICK)).await;
+            shutdown.run_until_cancelled(self.replicas.peers.cores.ticks.next(TICK)).await;
         }
     }
 

@@ -8,7 +8,7 @@ use shoal_membership::ClusterView;
 use shoal_peer::message::{Doubt, TagRange};
 use shoal_proto::types::{NodeId, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// How often a node that evicts looks at the other members.
 const LOOK: Duration = Duration::from_millis(200);
@@ -18,7 +18,7 @@ const IDLE: Duration = Duration::from_secs(1);
 pub(super) async fn watch(replicas: &Replicas) {
     let (local, mut silent_since) = (&replicas.local, BTreeMap::<NodeId, UnixMillis>::new());
     while !local.store.lacks_evicted_values() {
-        sleep(IDLE).await;
+        replicas.peers.cores.ticks.next(IDLE).await;
     }
     local.time.wait_trusted().await;
     loop {
@@ -37,7 +37,7 @@ pub(super) async fn watch(replicas: &Replicas) {
                 doubt_if_forgotten(replicas, &view, member, since);
             }
         }
-        sleep(LOOK).await;
+        replicas.peers.cores.ticks.next(LOOK).await;
     }
 }
 

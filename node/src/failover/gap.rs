@@ -3,7 +3,7 @@
 //! Times are milliseconds. Silence is counted in probes, so a node that is only starved is as patient as it is slow.
 
 use super::Reach;
-use crate::cores::pauses::FREEZE_MS;
+use crate::{cores::pauses::FREEZE_MS, limits};
 use shoal_proto::types::NodeId;
 use std::{collections::BTreeSet, ops::Range};
 
@@ -13,6 +13,9 @@ pub(super) const PROBE_MS: u64 = 200;
 const SILENT: u64 = FREEZE_MS / PROBE_MS;
 /// After so many, the members that are still silent count as having gone on. It outlasts the retries in a single-slot database.
 const GIVEN_UP: u64 = 2 * SILENT + 1;
+/// A large cluster is asked only at one in so many repeats. Otherwise a late answer would have each node ask all others, five times a
+/// second, which makes more answers late.
+const STRIDE: u64 = 3;
 /// What arrives so long after the first unanswered probe was sent during the cut, so its client still reaches this node.
 const IN_FLIGHT_MS: u64 = 500;
 /// Nodes that pause together may stop and resume this far apart.
@@ -44,7 +47,7 @@ pub(super) struct Gap {
     /// The end of the freeze.
     thawed: Option<u64>,
     /// How often the probe has been repeated.
-    pub(super) repeats: u64,
+    repeats: u64,
     pub(super) heard: BTreeSet<NodeId>,
     has_another_run: bool,
 }
@@ -68,6 +71,20 @@ impl Gap {
     pub(super) fn repeat(&mut self, members: &Members) {
         self.repeats += 1;
         (self.members.count, self.members.includes_me) = (members.count, members.includes_me);
+    }
+
+    /// Whether the present repeat goes to all silent members.
+    pub(super) fn asks_all(&self) -> bool {
+        self.repeats.is_multiple_of(self.stride())
+    }
+
+    /// Whether each member has been asked some time ago, and dialled if its answer matters.
+    pub(super) fn has_asked_all(&self) -> bool {
+        self.repeats > self.stride() + 1
+    }
+
+    fn stride(&self) -> u64 {
+        if self.members.count > limits::FEW_PEERS + 1 { STRIDE } else { 1 }
     }
 
     pub(super) fn horizon(&self) -> u64 {
@@ -98,7 +115,7 @@ impl Gap {
             Some(_) if !self.is_lost() => {
                 !reach.is_cut_off() && living.iter().all(|it| self.heard.contains(it))
             }
-            None if self.repeats == 0 && !self.heard.is_empty() => true,
+            None if self.repeats < self.stride() && !self.heard.is_empty() => true,
             _ => !reach.is_cut_off(),
         }
     }
@@ -162,6 +179,19 @@ mod tests {
             gap.hear(node_id(1), &[], 10_200);
             assert_eq!(verdict(Gap { repeats: SILENT, ..gap }, paused), expected);
         }
+    }
+
+    #[test]
+    fn a_large_cluster_is_asked_less_often_and_its_silence_judged_as_soon() {
+        let asked_at = |count| Vec::from_iter((1..SILENT).filter(|repeats| gap(count, *repeats).asks_all()));
+        assert_eq!((asked_at(5), asked_at(99)), (Vec::from_iter(1..SILENT), vec![3, 6]));
+        assert!(!gap(99, 4).has_asked_all() && gap(99, SILENT - 1).has_asked_all());
+        let is_over_after_one_answer = |mut gap: Gap| {
+            gap.hear(node_id(1), &[], 10_500);
+            gap.is_over()
+        };
+        assert_eq!([gap(5, 1), gap(99, 2), gap(99, 3)].map(is_over_after_one_answer), [false, true, false]);
+        assert_eq!([SILENT - 1, SILENT, GIVEN_UP].map(|it| gap(99, it).verdict()), [Serve, Hold, Revoke]);
     }
 
     #[test]

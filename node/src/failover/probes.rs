@@ -12,11 +12,8 @@ use rand::{rngs::StdRng, seq::IndexedRandom as _};
 use shoal_membership::{ClusterView, Env};
 use shoal_peer::message::{GetPauses, PeerError};
 use shoal_proto::types::NodeId;
-use std::{ops::Range, time::Duration};
-use tokio::{
-    sync::watch,
-    time::{MissedTickBehavior, interval},
-};
+use std::{ops::Range, pin::pin, time::Duration};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 const PROBE: Duration = Duration::from_millis(PROBE_MS);
@@ -45,8 +42,8 @@ impl Probes {
     /// Probes until shutdown.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let Replicas { local, peers } = self.replicas.clone();
-        let (pauses, mut ticks, mut calls) = (&peers.cores.pauses, interval(PROBE), FuturesUnordered::new());
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (pauses, ticks, mut calls) = (&peers.cores.pauses, peers.cores.ticks, FuturesUnordered::new());
+        let mut tick = pin!(ticks.next(PROBE));
         let call = |node: NodeId| peers.ask(&node, GetPauses, TIMEOUT).map(|reply| (node, reply));
         let mut gap = Gap::new(Members::default(), pauses.look());
         loop {
@@ -59,7 +56,10 @@ impl Probes {
                     None
                 }
                 Some(reply) = calls.next() => Some(reply),
-                _ = ticks.tick() => None,
+                () = &mut tick => {
+                    tick.set(ticks.next(PROBE));
+                    None
+                }
             };
             let (now, view) = (pauses.look(), local.cluster.view());
             let has_thawed = self.freezes.has_changed().unwrap_or(false);
@@ -100,8 +100,7 @@ impl Probes {
     fn repeat(&self, gap: &mut Gap, view: &ClusterView) -> Vec<NodeId> {
         let peers = &self.replicas.peers;
         gap.repeat(&members(view));
-        // By now each has been asked, and dialled if its answer matters.
-        if gap.repeats > 2 {
+        if gap.has_asked_all() {
             let is_short = !gap.is_long();
             // One that does not run serves nobody. On a busy link, the probe may wait behind requests that are being answered.
             let is_harmless =
@@ -112,7 +111,7 @@ impl Probes {
         if gap.verdict() == Verdict::Hold {
             silent.iter().for_each(|node| peers.call(node));
         }
-        silent
+        if gap.asks_all() { silent } else { Vec::new() }
     }
 
     /// All clocks of a paused virtual machine may stand still. Only the time of the others then shows the freeze.

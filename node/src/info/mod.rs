@@ -183,7 +183,7 @@ impl NodeFacts {
         let (mut before, mut outages) = (Instant::now(), outages::Outages::default());
         let mut warnings = notices::Warnings::default();
         loop {
-            tokio::time::sleep(PULSE).await;
+            self.parts.peers.cores.ticks.next(PULSE).await;
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
             outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
             self.warn(&mut warnings, now);

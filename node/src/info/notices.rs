@@ -4,7 +4,7 @@ use super::{NodeFacts, Parts};
 use crate::{diagnosis::FewCopies, limits, metrics::Connections};
 use shoal_membership::{ClusterView, LogGate};
 use std::{convert::Infallible, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// How often a node looks whether the members can dial it.
 const LOOK: Duration = Duration::from_secs(2);
@@ -91,7 +91,7 @@ impl NodeFacts {
         let (Parts { cluster, inbound, peers, .. }, mut gate) =
             (&self.parts, LogGate::new(limits::LOGGED_AGAIN));
         loop {
-            sleep(LOOK).await;
+            peers.cores.ticks.next(LOOK).await;
             let view = cluster.view();
             // Nobody complains of a gateway.
             let any = || {

@@ -85,9 +85,13 @@ impl Outages {
 
     /// The share of the keys that an outage leaves without a quorum. The members of a new cluster are not ready either, which is none.
     fn outage(&mut self, view: &ClusterView, members_down: usize) -> f64 {
+        let may_be_out = members_down > 0 || self.share > 0.0;
+        if self.was_whole && !may_be_out {
+            return 0.0;
+        }
         let share = keys_without_quorum(view);
         self.was_whole |= view.record().is_some() && share == 0.0;
-        match (members_down > 0 || self.share > 0.0, self.was_whole) {
+        match (may_be_out, self.was_whole) {
             (false, _) => 0.0,
             (true, false) => share_without_quorum(view, &view.living()),
             (true, true) => share,

@@ -136,12 +136,12 @@ impl Rebuild {
 
     /// Works until every vnode this node owns is ready, and again whenever it comes to own more; until shutdown.
     pub async fn run(self, shutdown: CancellationToken) {
-        let local = self.replicas.local.clone();
+        let replicas = self.replicas.clone();
         tokio::select! {
             biased;
             () = shutdown.cancelled() => {}
-            never = returned::watch(&local) => match never {},
-            never = resumed::outrank_forgotten(&local) => match never {},
+            never = returned::watch(&replicas) => match never {},
+            never = resumed::outrank_forgotten(&replicas.local) => match never {},
             () = self.work() => {}
         }
     }

@@ -8,7 +8,7 @@
 use super::{Base, Job, Rebuild, Source, co_owners, decide};
 use crate::{
     mutant,
-    replica::{LocalReplica, Trust},
+    replica::{LocalReplica, Replicas, Trust},
 };
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{NodeId, Vnode};
@@ -85,11 +85,11 @@ impl Rebuild {
 }
 
 /// Has the node fall behind whenever it is back in touch with members that have gone on without it.
-pub(super) async fn watch(local: &LocalReplica) -> Infallible {
+pub(super) async fn watch(Replicas { local, peers }: &Replicas) -> Infallible {
     // A start has nothing to catch up on, or knows that it has.
     let mut in_touch = None;
     loop {
-        tokio::time::sleep(LOOK).await;
+        peers.cores.ticks.next(LOOK).await;
         let view = local.cluster.view();
         let (living, Some(me)) = (view.living(), view.my_index()) else { continue };
         if 2 * living.len() <= view.members().len() {

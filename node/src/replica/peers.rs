@@ -21,7 +21,7 @@ use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Link, LinkParts};
+use shoal_peer::{Handshakes, Link, LinkParts};
 use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
@@ -34,7 +34,7 @@ use std::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often the delays of the peers are sampled. Each is asked for its time as often, so none lacks samples.
+/// How often the delays of the peers are sampled. In a small cluster each is asked for its time as often, so none lacks samples.
 const SAMPLE: Duration = Duration::from_secs(1);
 
 /// What the links need to know of their node.
@@ -86,6 +86,7 @@ impl Peers {
             cluster: cluster.clone(),
             counters: Arc::default(),
             gathered: Arc::default(),
+            handshakes: Handshakes::default(),
         };
         Self {
             peers: RwLock::default(),
@@ -127,7 +128,7 @@ impl Peers {
     /// Tells the cluster which peers this node finds slow, and which it cannot dial, until shutdown.
     pub(crate) async fn watch_delays(self: Arc<Self>) {
         let (mut slowness, mut undialled) = (Slowness::default(), Undialled::default());
-        while tokio::time::timeout(SAMPLE, self.shutdown.cancelled()).await.is_err() {
+        while self.shutdown.run_until_cancelled(self.cores.ticks.next(SAMPLE)).await.is_some() {
             let sample = |(node, peer): (&NodeId, &Peer)| {
                 (node.clone(), peer.links.operations.iter().filter_map(|link| link.take_delay()).min())
             };

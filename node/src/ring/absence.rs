@@ -31,7 +31,7 @@ use shoal_membership::{
 use shoal_peer::message::Absent;
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How often it is looked who is away.
@@ -132,7 +132,7 @@ impl Absences {
     async fn watch(&self) -> Infallible {
         let (mut away, mut complaints) = (Away::new(), LogGate::new(limits::LOGGED_AGAIN));
         loop {
-            sleep(LOOK).await;
+            self.planner.replicas.peers.cores.ticks.next(LOOK).await;
             let (view, now) = (self.cluster.view(), Instant::now());
             away = still_away(&view, &away, now);
             let verdicts = away.iter().filter_map(|(node, it)| Some((node.clone(), self.verdict(it, now)?)));

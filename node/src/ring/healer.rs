@@ -10,7 +10,7 @@ use shoal_membership::{
 use shoal_peer::message::Absent;
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// How often it looks for something to do.
 const LOOK: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl<'a> Healer<'a> {
         // The record under which all have been ready, and the last time at which nothing was left to do about the dead.
         let (mut calm, mut idle) = ((None, Instant::now()), Instant::now());
         loop {
-            sleep(LOOK).await;
+            self.planner.replicas.peers.cores.ticks.next(LOOK).await;
             let (view, now) = (local.cluster.view(), Instant::now());
             let whole = view.record().filter(|_| is_whole(&view)).map(|record| record.number());
             if whole.is_none() || whole != calm.0 {

@@ -29,6 +29,8 @@ use tokio::time::sleep;
 /// How long voters have to answer, and the pause before they are asked again.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(250);
+/// How often a node looks whether a renewal is due.
+const LOOK: Duration = Duration::from_millis(200);
 /// It outlasts a hiccup, and lets a node that starts reach the others.
 pub(super) const SHORT: Duration = Duration::from_secs(5);
 
@@ -55,10 +57,14 @@ pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
             log(has_lapsed);
         }
         // An isolated node or a new one has to notice a change soon.
-        let renewal = time.deadline(if is_renewed && view.record().is_some() { length / 4 } else { RETRY });
+        if !is_renewed || view.record().is_none() {
+            sleep(RETRY).await;
+            continue;
+        }
+        let renewal = time.deadline(length / 4);
         // One long timer would stand still while the machine sleeps.
         while !renewal.has_passed() {
-            sleep(RETRY).await;
+            replicas.peers.cores.ticks.next(LOOK).await;
         }
     }
 }

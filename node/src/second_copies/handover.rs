@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(super) async fn follow_owners(replicas: &Replicas) {
     let (local, mut done) = (&replicas.local, BTreeMap::new());
     while !local.cluster_evicts() {
-        sleep(IDLE).await;
+        replicas.peers.cores.ticks.next(IDLE).await;
     }
     let mut views = local.cluster.subscribe();
     loop {

@@ -18,7 +18,6 @@ use crate::{metrics::Metrics, replica::Replicas};
 use futures::future::{join_all, join4};
 use shoal_peer::message::{AnnounceEviction, PeerError};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// How often an idle part of this work looks for more. The store wakes nobody, which would cost each hit and each eviction.
@@ -59,12 +58,12 @@ async fn follow_homes(Replicas { local, .. }: &Replicas) {
 /// Once this node has evicted a value, before or after its start, tells that to each living node, and again to each that has been away.
 async fn announce_eviction(Replicas { local, peers }: &Replicas) {
     while !local.store.evicts_shared_keys() && !local.store.lacks_evicted_values() {
-        sleep(IDLE).await;
+        peers.cores.ticks.next(IDLE).await;
     }
     local.vnodes.popularity.note_eviction();
-    let mut told = BTreeSet::new();
+    let (mut told, mut views) = (BTreeSet::new(), local.cluster.subscribe());
     loop {
-        let view = local.cluster.view();
+        let view = views.borrow_and_update().clone();
         let others = view.nodes().values().filter(|node| node.live && node.node_id != *view.me());
         let others =
             BTreeSet::from_iter(others.map(|node| (node.node_id.clone(), node.generation, node.ready)));
@@ -75,6 +74,9 @@ async fn announce_eviction(Replicas { local, peers }: &Replicas) {
         told.extend(
             untold.into_iter().zip(replies).filter(|it| it.1 != Err(PeerError::NoReply)).map(|it| it.0),
         );
-        sleep(IDLE).await;
+        if told == others && views.changed().await.is_err() {
+            return;
+        }
+        peers.cores.ticks.next(IDLE).await;
     }
 }

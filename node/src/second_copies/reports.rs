@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(super) async fn send_each(replicas: &Replicas, metrics: &Metrics) {
     let (store, popularity) = (&replicas.local.store, &replicas.local.vnodes.popularity);
     while !replicas.local.cluster_evicts() {
-        sleep(IDLE).await;
+        replicas.peers.cores.ticks.next(IDLE).await;
     }
     let (mut counted_at, mut counted) = (Instant::now(), metrics.requests.hits());
     loop {
@@ -29,8 +29,10 @@ pub(super) async fn send_each(replicas: &Replicas, metrics: &Metrics) {
             hits.served,
         );
         (counted_at, counted) = (now, coordinated);
-        let sent = send(replicas, hits).await;
-        sleep(if sent == 0 { IDLE } else { PAUSE * sent }).await;
+        match send(replicas, hits).await {
+            0 => replicas.peers.cores.ticks.next(IDLE).await,
+            sent => sleep(PAUSE * sent).await,
+        }
     }
 }
 

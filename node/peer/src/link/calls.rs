@@ -1,6 +1,6 @@
 //! Sends a [call](crate::message) and reads its reply.
 
-use super::Link;
+use super::{Link, SPACING};
 use crate::{
     Done, ReplicaRequest,
     batch::Source,
@@ -9,9 +9,6 @@ use crate::{
 use shoal_proto::types::{ReplicaAnswer, ReplicaOp};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
-
-/// How often a call looks whether the first stream stands.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 type Outcome = oneshot::Receiver<Result<Reply, PeerError>>;
 
@@ -43,8 +40,11 @@ impl Link {
                     Ok(outcome) => return outcome.await.unwrap_or(Err(PeerError::NoReply)),
                     Err(request) => request,
                 };
-                self.call();
-                tokio::time::sleep(LOOK_AGAIN).await;
+                let opened = self.opened.notified();
+                if self.protocol().is_none() {
+                    self.call();
+                    let _ = tokio::time::timeout(SPACING, opened).await;
+                }
                 sent = self.try_send(*request, deadline);
             }
         };

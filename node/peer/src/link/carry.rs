@@ -1,10 +1,11 @@
 //! Moves operations and answers over the streams of one link, one stream after the other.
 
 use super::{
-    CONNECT, Driver, IDLE, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE,
-    SPACING, STALL, SWEEP, Waiter,
+    CONNECT, Driver, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE, SPACING,
+    STALL, SWEEP, Waiter,
     dial::{Dialler, Stream, rejection},
     grpc,
+    pace::Pace,
     pulse::Pulse,
     queue::{Cargo, Queued},
 };
@@ -45,6 +46,7 @@ impl Driver {
         self.link.up.store(true, Ordering::Release);
         *self.link.dial_error.lock() = None;
         self.link.tell(&self.cluster, true);
+        self.link.opened.notify_waiters();
         tracing::debug!(target: LOG, peer = %self.link.target, "peer link up");
         let error = self.exchange(stream).await;
         self.link.close();
@@ -438,10 +440,19 @@ fn offer_record(link: &Link, cluster: &Cluster, now: Instant, offered: &mut Opti
 async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Link, cluster: &Cluster) {
     let mut was_silent = false;
     loop {
-        while !pulse.lock().owes() && timeout(IDLE, link.busy.notified()).await.is_err() {
+        let (swept, idle) = (Instant::now(), || Pace::of(&cluster.glance()).idle());
+        while !pulse.lock().owes() && timeout(idle(), link.busy.notified()).await.is_err() {
             link.ping(SILENCE);
         }
-        tokio::time::sleep(SWEEP).await;
+        // The answer to a rare request saves a wake-up. A busy link would pay more for a new timer after each answer.
+        let is_rare = swept.elapsed() > QUIET;
+        // It needs no waker, because this task also receives.
+        let answered = poll_fn(|_| if pulse.lock().owes() { Poll::Pending } else { Poll::Ready(()) });
+        tokio::select! {
+            biased;
+            () = answered, if is_rare => {}
+            () = tokio::time::sleep(SWEEP) => {}
+        }
         let now = Instant::now();
         link.queue.lock().close_old_batch(now);
         let is_spared = |id, it: &InFlight| {

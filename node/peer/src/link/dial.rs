@@ -1,6 +1,10 @@
 //! Opens streams.
 
-use super::{BACKOFF_HIGHEST, BACKOFF_LOWEST, CONNECT, LOG, Link, LinkError, SPACING};
+use super::{
+    BACKOFF_LOWEST, LOG, Link, LinkError,
+    handshakes::{Handshakes, Place},
+    pace::Pace,
+};
 use crate::{
     Socket,
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
@@ -19,7 +23,7 @@ use shoal_proto::{
         self as wire, LinkRequest, LinkResponse, link_request, link_response, replica_client::ReplicaClient,
     },
 };
-use std::{future::ready, pin::pin, sync::Arc};
+use std::{future::ready, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
@@ -52,6 +56,7 @@ type Ends = (Reader<LinkResponse>, Writer<LinkRequest>);
 /// Opens streams to one peer.
 pub(super) struct Dialler {
     caller: Caller,
+    handshakes: Handshakes,
     /// Tells when they change after a stream was begun to be opened.
     secrets: watch::Receiver<Arc<[String]>>,
     rng: StdRng,
@@ -84,12 +89,13 @@ impl Dialler {
         identity: Identity,
         connect: Arc<dyn Connect>,
         cluster: Arc<Cluster>,
+        handshakes: Handshakes,
         rng: StdRng,
     ) -> Self {
         let secrets = identity.secrets.subscribe();
         let caller = Caller { target, identity, connect, cluster };
         let refusals = LogGate::new(limits::LOGGED_AGAIN);
-        Self { caller, secrets, rng, earliest: Instant::now(), refusals }
+        Self { caller, handshakes, secrets, rng, earliest: Instant::now(), refusals }
     }
 
     /// Who calls.
@@ -113,54 +119,66 @@ impl Dialler {
     /// Calls the peer until a stream stands: now, after pauses that grow, and whenever a stream is wanted. What the network has
     /// swallowed holds up no other attempt to connect; a peer to which there is a connection is given its time.
     pub(super) async fn call(&mut self, link: &Link) -> Stream {
-        let Self { caller, secrets, rng, earliest, refusals } = self;
+        let Self { caller, handshakes, secrets, rng, earliest, refusals } = self;
         sleep_until(*earliest).await;
         let mut connecting = FuturesUnordered::new();
-        let mut backoff = BACKOFF_LOWEST;
+        let (mut place, mut attempts, mut timeouts) = (Place::default(), 0_u32, 0_u32);
         loop {
+            place.take(handshakes).await;
+            let pace = Pace::of(&caller.cluster.glance());
+            let patience = pace.timeout(timeouts);
             if connecting.len() < limits::PEER_CALLS {
-                connecting.push(caller.connect());
+                connecting.push(caller.connect(patience));
             }
             *earliest = Instant::now() + BACKOFF_LOWEST;
-            let pause = backoff.mul_f64(0.5 + f64::from(rng.next_u32()) / f64::from(u32::MAX));
+            let pause = pace.pause(attempts).mul_f64(0.5 + f64::from(rng.next_u32()) / f64::from(u32::MAX));
             let mut rested = pin!(sleep(pause));
             let mut wanted = pin!(async {
-                sleep(SPACING).await;
+                sleep(pace.spacing()).await;
                 link.wanted.notified().await;
             });
             let mut is_refused = false;
             loop {
-                let connected = tokio::select! {
-                    biased;
-                    Some(connected) = connecting.next(), if !connecting.is_empty() => connected,
-                    () = &mut rested => break,
-                    () = &mut wanted, if !is_refused => break,
+                let connected = async {
+                    tokio::select! {
+                        biased;
+                        Some(connected) = connecting.next(), if !connecting.is_empty() => Some(connected),
+                        () = &mut rested => None,
+                        () = &mut wanted, if !is_refused => None,
+                    }
                 };
+                let Some(connected) = place.during(connected).await else { break };
                 let mut on_timeout = LinkError::ConnectTimeout;
                 let greeted = match connected {
                     Ok((address, socket)) => {
                         connecting.clear();
                         secrets.mark_unchanged();
-                        timeout(CONNECT, caller.greet(&address, socket, rng, &mut on_timeout)).await
+                        place
+                            .during(timeout(patience, caller.greet(&address, socket, rng, &mut on_timeout)))
+                            .await
                     }
                     Err(error) => Ok(Err(error)),
                 };
                 match greeted.unwrap_or(Err(on_timeout)) {
                     Ok(stream) => return stream,
                     Err(error) => {
+                        if connecting.is_empty() {
+                            place.leave();
+                        }
                         is_refused |= error.is_refusal();
+                        timeouts = timeouts.saturating_add(error.is_timeout().into());
                         error.log(&caller.target, refusals);
                         link.note_failed_call(&caller.cluster, &error);
                     }
                 }
             }
-            backoff = (backoff * 2).min(BACKOFF_HIGHEST);
+            attempts = attempts.saturating_add(1);
         }
     }
 }
 
 impl Caller {
-    async fn connect(&self) -> Result<(String, Box<dyn Socket>), LinkError> {
+    async fn connect(&self, patience: Duration) -> Result<(String, Box<dyn Socket>), LinkError> {
         if self.cluster.is_unplugged(Some(&self.target))
             || buggify("takes no connections", self.target.as_str())
         {
@@ -172,7 +190,7 @@ impl Caller {
             .or_else(|| view.nodes().get(&self.target).map(|node| node.addresses.grpc.clone()))
             .filter(|address| !address.is_empty())
             .ok_or(LinkError::NoAddress)?;
-        let socket = timeout(CONNECT, self.connect.socket(&address))
+        let socket = timeout(patience, self.connect.socket(&address))
             .await
             .map_err(|_| LinkError::ConnectTimeout)??;
         Ok((address, socket))

@@ -2,6 +2,7 @@
 //!
 //! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for gRPC.
 //! - `calls` sends typed calls.
+//! - `pace` and `handshakes` keep the many links of a large cluster from overloading its nodes.
 //! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers,
 //!   and `writes` which writes it has not answered yet.
 //! - What is in flight is kept per link, not per stream: when secrets change, or the peer falls silent, a new stream takes
@@ -31,12 +32,15 @@ mod dial;
 mod echo;
 mod flight;
 mod grpc;
+mod handshakes;
+mod pace;
 mod pulse;
 mod queue;
 mod writes;
 
 pub use dial::{Connect, ConnectError};
 pub use flight::{Awaited, Landed, Resend, Resent, Ticket};
+pub use handshakes::Handshakes;
 pub use writes::PendingWrites;
 
 use crate::{
@@ -84,8 +88,6 @@ const SILENCE: Duration = Duration::from_secs(1);
 const STALL: Duration = Duration::from_secs(3);
 /// How long the answers of a stream that was replaced are waited for.
 const LINGER: Duration = Duration::from_secs(10);
-/// After this long without a request, a link asks whether its peer is still there.
-const IDLE: Duration = Duration::from_secs(2);
 
 /// What the links of a node share.
 #[derive(Clone)]
@@ -100,6 +102,8 @@ pub struct LinkParts {
     pub counters: Arc<LinkCounters>,
     /// Hears when operations begin to gather.
     pub gathered: Arc<Gathered>,
+    /// Bounds the handshakes under way.
+    pub handshakes: Handshakes,
 }
 
 /// Tells when a link has something that nobody waits for, and when that leaves.
@@ -153,6 +157,8 @@ pub struct Link {
     wanted: Notify,
     /// A peer that was silent has answered.
     spoken: Notify,
+    /// A stream stands where there was none.
+    opened: Notify,
 }
 
 /// What was sent and not answered. The order of a map of hashes is nobody's: see `carry::take_out`.
@@ -193,7 +199,7 @@ impl Link {
         parts: LinkParts,
         rng: StdRng,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
-        let LinkParts { identity, connect, cluster, counters, gathered } = parts;
+        let LinkParts { identity, connect, cluster, counters, gathered, handshakes } = parts;
         let writes = Arc::new(PendingWrites::new(is_bulk));
         let link = Arc::new(Self {
             target,
@@ -218,9 +224,10 @@ impl Link {
             busy: Notify::new(),
             wanted: Notify::new(),
             spoken: Notify::new(),
+            opened: Notify::new(),
         });
         let driver = Driver {
-            dialler: Dialler::new(link.target.clone(), identity, connect, cluster.clone(), rng),
+            dialler: Dialler::new(link.target.clone(), identity, connect, cluster.clone(), handshakes, rng),
             link: link.clone(),
             cluster,
             outgoing: Outgoing::default(),
@@ -414,6 +421,10 @@ impl LinkError {
     /// Whether the peer is there and one of the two does not want the other.
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Handshake(_) | Self::Rejected(_) | Self::Connect(ConnectError::Tls(_)))
+    }
+
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::ConnectTimeout | Self::LargePacketsLost)
     }
 
     /// Logs why there is no stream; a refusal once and then seldom, for the next attempt comes soon.

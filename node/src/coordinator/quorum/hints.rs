@@ -30,7 +30,10 @@ use shoal_proto::types::{
     Cause, Consistency, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Version, WriterId,
 };
 use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 /// How often targets are looked at.
@@ -55,6 +58,8 @@ pub struct Hints {
     window: Duration,
     metrics: Arc<Metrics>,
     log: Arc<Log>,
+    /// There is a target again, after a time without any.
+    needed: Notify,
 }
 
 #[derive(Default)]
@@ -84,7 +89,8 @@ impl Hints {
     /// No hints yet.
     #[must_use]
     pub fn new(bytes_per_target: usize, bytes: usize, window: Duration, metrics: Arc<Metrics>) -> Self {
-        Self { targets: Mutex::default(), bytes_per_target, bytes, window, metrics, log: Arc::default() }
+        let (targets, log, needed) = Default::default();
+        Self { targets, bytes_per_target, bytes, window, metrics, log, needed }
     }
 
     pub(in crate::coordinator) fn has_any(&self, target: &NodeId) -> bool {
@@ -97,6 +103,9 @@ impl Hints {
         // Copied: both are slices of whatever buffer the request came in, which a hint would keep alive for minutes.
         let Some((key, entry)) = detached(key, entry) else { return false };
         let mut targets = self.targets.lock();
+        if targets.is_empty() {
+            self.needed.notify_one();
+        }
         let total: usize = targets.values().map(|target| target.bytes).sum();
         let (node, target) = (target, targets.entry(target.clone()).or_default());
         let older = target.hints.get(&key).map(|hint| (hint.entry.version(), hint.bytes(&key)));
@@ -142,10 +151,16 @@ impl Hints {
         shutdown: CancellationToken,
     ) {
         loop {
+            let next_round = async {
+                if self.targets().is_empty() && self.log.is_empty() {
+                    self.needed.notified().await;
+                }
+                tokio::time::sleep(ROUND).await;
+            };
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return self.log.write_all(),
-                () = tokio::time::sleep(ROUND) => {}
+                () = next_round => {}
             }
             let waiting = self.targets();
             let view = cluster.view();

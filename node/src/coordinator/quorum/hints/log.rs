@@ -35,6 +35,11 @@ impl Log {
         sum.bytes += bytes;
     }
 
+    /// Whether no line waits, and none was written lately.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// Writes the lines that are due.
     pub(super) fn write_due(&self) {
         self.write(SPACING);
