@@ -3,6 +3,7 @@
 
 use super::{
     OutOfReach, RingEditor, RingLedger,
+    candidates::Candidates,
     election::{Elected, Electorate, Motion},
     founding::{Founders, Lull, Wait, has_unfit_seat},
     member, reshaped,
@@ -10,7 +11,7 @@ use super::{
 use crate::replica::{Done, Peers, ReplicaRequest};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
-    Cluster, ClusterView, NodeInfo,
+    Cluster, ClusterView, LogGate, NodeInfo,
     gossip::{SEED_GREETING, Seeds, is_own},
     ring::{self, change, table},
 };
@@ -22,7 +23,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-/// How often the agent looks around when nothing changes.
+/// How often the agent looks around while it waits for something else than a change.
 const TICK: Duration = Duration::from_millis(100);
 /// How long a fetch may take.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -34,6 +35,8 @@ const LISTEN_ALONE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long there must have been something to tell before it is told. Most is over before.
 const NOTABLE: Duration = Duration::from_secs(3);
+/// How soon another notice is logged. While many nodes start, it changes with every view.
+const LOGGED_AGAIN: Duration = Duration::from_secs(1);
 /// How long gossip has to tell of somebody who has the seat already.
 const SEAT_IS_FREE: Duration = Duration::from_secs(2);
 /// How long members have to agree on who has it.
@@ -67,8 +70,7 @@ pub struct RingAgent {
     editor: RingEditor,
     settings: RingSettings,
     rng: StdRng,
-    /// Round of the highest ballot seen.
-    round: u64,
+    candidates: Candidates,
     seeds: watch::Receiver<Seeds>,
     first_members: Option<usize>,
     expects_members: bool,
@@ -88,6 +90,9 @@ pub struct RingAgent {
     trouble: Option<(Arc<ClusterView>, Option<String>)>,
     /// Since when there has been something to tell.
     noticed: Option<Instant>,
+    /// The notice that the log has.
+    logged: Option<String>,
+    log: LogGate,
 }
 
 impl RingAgent {
@@ -100,7 +105,6 @@ impl RingAgent {
         settings: RingSettings,
         mut rng: StdRng,
     ) -> Self {
-        let round = ledger.highest_round();
         let edits = StdRng::from_rng(&mut rng);
         let editor = RingEditor::new(ledger.clone(), cluster.clone(), peers.clone(), edits);
         let known = ledger.founders().iter().map(|seed| (seed.clone(), seed.parse().into_iter().collect()));
@@ -110,7 +114,7 @@ impl RingAgent {
             editor,
             settings,
             rng,
-            round,
+            candidates: Candidates::default(),
             seeds,
             first_members: None,
             expects_members: false,
@@ -123,6 +127,8 @@ impl RingAgent {
             digest: None,
             trouble: None,
             noticed: None,
+            logged: None,
+            log: LogGate::new(LOGGED_AGAIN),
         }
     }
 
@@ -152,11 +158,13 @@ impl RingAgent {
         let mut views = self.electorate.cluster.subscribe();
         loop {
             let view = views.borrow_and_update().clone();
-            self.look_around(&view).await;
+            let is_at_rest = self.look_around(&view).await;
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                _ = tokio::time::timeout(TICK, views.changed()) => {}
+                Ok(()) = views.changed() => {}
+                Ok(()) = self.seeds.changed() => {}
+                () = tokio::time::sleep(TICK), if !is_at_rest => {}
             }
         }
     }
@@ -165,19 +173,21 @@ impl RingAgent {
     fn tell(&mut self, notice: Option<String>) {
         self.noticed = notice.as_ref().map(|_| self.noticed.unwrap_or_else(Instant::now));
         let notice = notice.filter(|_| self.noticed.is_some_and(|since| since.elapsed() >= NOTABLE));
-        if notice != self.ledger().notice() {
+        if notice != self.logged && (notice.is_none() || self.log.pass(Instant::now()).is_some()) {
             notice.iter().for_each(|notice| tracing::warn!("this node {notice}"));
-            self.ledger().note(notice);
+            self.logged.clone_from(&notice);
         }
+        self.ledger().note(notice);
     }
 
-    async fn look_around(&mut self, view: &Arc<ClusterView>) {
+    /// Returns whether there is nothing to do until the view or the seeds change.
+    async fn look_around(&mut self, view: &Arc<ClusterView>) -> bool {
         self.was_member |= view.my_index().is_some();
         let founders = self.founders(view);
         if let Some(ahead) = nodes_ahead(view).choose(&mut self.rng).cloned() {
             self.fetch(ahead, &founders, view).await;
         } else if let Some(record) = view.record() {
-            self.take_seat(view, record, &founders).await;
+            return self.take_seat(view, record, &founders).await;
         } else {
             let sighted = founders.sight(view);
             let unchanged = self.lull.lasts(&founders, &sighted, self.began.elapsed());
@@ -193,6 +203,7 @@ impl RingAgent {
                 Some(wait) => self.tell(Some(wait.to_string())),
             }
         }
+        false
     }
 
     fn founders(&self, view: &ClusterView) -> Founders {
@@ -230,14 +241,21 @@ impl RingAgent {
         }
     }
 
-    /// A first member that comes late may have been expected under another name. It takes that one's place.
-    async fn take_seat(&mut self, view: &Arc<ClusterView>, record: &Arc<RingRecord>, founders: &Founders) {
+    /// A first member that comes late may have been expected under another name. It takes that one's place. Returns whether nothing is
+    /// left to do or to tell.
+    async fn take_seat(
+        &mut self,
+        view: &Arc<ClusterView>,
+        record: &Arc<RingRecord>,
+        founders: &Founders,
+    ) -> bool {
         let seat = founders.seat(record, view).filter(|_| !self.was_member);
         self.electorate.cluster.await_seat(seat.is_some());
         let newcomer = member(self.electorate.cluster.me());
         let Some(seat) = seat else {
             self.seat = None;
-            if has_unfit_seat(record, &newcomer) {
+            let is_unfit = has_unfit_seat(record, &newcomer);
+            if is_unfit {
                 let fit = |record: &RingRecord| {
                     let seated = change::seat(record, &newcomer.node_id, newcomer.clone()).ok();
                     seated.filter(|_| has_unfit_seat(record, &newcomer))
@@ -246,10 +264,11 @@ impl RingAgent {
                 let _ = self.editor.edit(fit, Instant::now() + AGREEMENT).await;
             }
             let notice = self.notice(view, record, founders);
-            return self.tell(notice);
+            self.tell(notice.clone());
+            return !is_unfit && notice == self.logged;
         };
         if self.seat.get_or_insert_with(Instant::now).elapsed() < SEAT_IS_FREE {
-            return;
+            return false;
         }
         self.ledger()
             .note(Some(format!("takes the place of {seat}, the first member that it was expected as")));
@@ -264,6 +283,7 @@ impl RingAgent {
             }
             Err(error) => self.tell(Some(format!("cannot take the place of {seat} yet: {error}"))),
         }
+        false
     }
 
     /// What is wrong with the cluster that this node is in.
@@ -300,6 +320,9 @@ impl RingAgent {
     }
 
     async fn found(&mut self, view: &ClusterView, founders: &Founders, sighted: &BTreeMap<String, NodeInfo>) {
+        if !self.may_stand(view, founders, sighted) {
+            return;
+        }
         let record = match self.first_record(founders, sighted) {
             Ok(record) => record,
             Err(error) => {
@@ -317,6 +340,28 @@ impl RingAgent {
         }
     }
 
+    /// Whether this node could win an election, and the other candidates have had their time.
+    fn may_stand(
+        &mut self,
+        view: &ClusterView,
+        founders: &Founders,
+        sighted: &BTreeMap<String, NodeInfo>,
+    ) -> bool {
+        let (now, is_me) = (self.began.elapsed(), |node: &NodeInfo| node.node_id == *view.me());
+        self.candidates.hear(self.electorate.ledger.highest_round(), now);
+        let linked =
+            sighted.values().filter(|node| is_me(node) || self.electorate.peers.is_up(&node.node_id));
+        if 2 * linked.count() <= founders.voters().len() {
+            // Its ballot would only cancel the election of another one.
+            self.candidates.postpone(now);
+            if let Some(why) = self.unreached(view, sighted) {
+                self.tell(Some(format!("cannot found a cluster: {why}")));
+            }
+            return false;
+        }
+        sighted.values().position(is_me).is_some_and(|rank| self.candidates.is_turn(rank, sighted.len(), now))
+    }
+
     async fn elect(
         &mut self,
         view: &ClusterView,
@@ -324,20 +369,21 @@ impl RingAgent {
         sighted: &BTreeMap<String, NodeInfo>,
         record: RingRecord,
     ) -> Option<RingRecord> {
-        self.round = self.round.max(self.ledger().highest_round()) + 1;
-        let ballot = Ballot { round: self.round, proposer: view.me().clone() };
+        let ballot = Ballot { round: self.candidates.stand(), proposer: view.me().clone() };
+        self.electorate.allow(self.candidates.election_time(sighted.len()));
         let motion = Motion { ballot, record, voters: founders.voters() };
         let asked: Vec<NodeId> = sighted.values().map(|node| node.node_id.clone()).collect();
-        match self.electorate.elect(motion, &asked, None).await {
+        let elected = self.electorate.elect(motion, &asked, None).await;
+        self.candidates.postpone(self.began.elapsed());
+        match elected {
             Elected::Chosen(record) => Some(*record),
             Elected::Outbid { higher, .. } => {
-                self.round = self.round.max(higher.round);
+                self.candidates.hear(higher.round, self.began.elapsed());
                 None
             }
             Elected::Undecided { refusal, .. } => {
                 if let Some(why) = refusal.or_else(|| self.unreached(view, sighted)) {
                     self.tell(Some(format!("cannot found a cluster: {why}")));
-                    tokio::time::sleep(ATTEMPT).await;
                 }
                 None
             }

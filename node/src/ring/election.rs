@@ -79,6 +79,12 @@ impl Electorate {
         Self { ledger, cluster, peers, timeout: Mutex::new(SHORTEST) }
     }
 
+    /// Lets the next election take at least `time`, within the bounds.
+    pub(super) fn allow(&self, time: Duration) {
+        let mut timeout = self.timeout.lock();
+        *timeout = time.clamp(*timeout, LONGEST);
+    }
+
     /// Puts `motion` to those of the voters that can be asked, the nodes `asked`. It ends by the `deadline` if there is one.
     pub(super) async fn elect(&self, motion: Motion, asked: &[NodeId], deadline: Option<Instant>) -> Elected {
         let began = Instant::now();

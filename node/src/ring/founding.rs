@@ -30,7 +30,7 @@ const STRAGGLERS: Duration = Duration::from_secs(5);
 const UNSURE_OF_ALL: Duration = Duration::from_secs(10);
 const UNSURE: Duration = Duration::from_secs(30);
 /// How much later each further candidate stands for election, so that they rarely compete.
-const CANDIDATE_SPACING: Duration = Duration::from_millis(300);
+pub(super) const CANDIDATE_SPACING: Duration = Duration::from_millis(300);
 /// No start of a node has a smaller generation: a member of which none is known has never started.
 const FIRST_GENERATION: u64 = 1 << NodeState::SALT_BITS;
 
@@ -138,9 +138,8 @@ impl Founders {
 
     /// First members that gossip tells of, by the name they have in the list.
     pub(super) fn sight(&self, view: &ClusterView) -> BTreeMap<String, NodeInfo> {
-        let sighted = self.list.keys().filter_map(|name| {
-            let behind = self.behind(name, view);
-            let best = behind.max_by_key(|node| (node.node_id == *view.me(), node.live));
+        let sighted = self.behind_each(view).into_iter().filter_map(|(name, behind)| {
+            let best = behind.into_iter().max_by_key(|node| (node.node_id == *view.me(), node.live));
             Some((name.clone(), best?.clone()))
         });
         sighted.collect()
@@ -157,11 +156,11 @@ impl Founders {
         if let Some(told) = self.told.filter(|told| self.list.len() > *told) {
             return Some(Wait::TooMany { found: self.list.len(), told });
         }
-        let is_crowded = |name: &&String| {
-            let live = self.behind(name, view).filter(|node| node.live);
+        let is_crowded = |(_, behind): &(&String, Vec<&NodeInfo>)| {
+            let live = behind.iter().filter(|node| node.live);
             live.map(|node| &node.addresses.gossip).collect::<BTreeSet<_>>().len() > 1
         };
-        if let Some(name) = self.list.keys().find(is_crowded) {
+        if let Some((name, _)) = self.behind_each(view).into_iter().find(is_crowded) {
             return Some(Wait::Crowded(name.clone()));
         }
         let Some(rank) = sighted.values().position(|node| node.node_id == *view.me()) else {
@@ -235,10 +234,22 @@ impl Founders {
         self.list.iter().any(|(name, addresses)| is_behind(name, addresses, me))
     }
 
-    fn behind<'a>(&'a self, name: &'a String, view: &'a ClusterView) -> impl Iterator<Item = &'a NodeInfo> {
-        let addresses = self.list.get(name);
-        let is_there = move |node: &&NodeInfo| addresses.is_some_and(|found| is_behind(name, found, node));
-        view.nodes().values().filter(is_there)
+    /// The nodes that [are behind](is_behind) each name, some of them twice. Every view asks, so it does not try each pair.
+    fn behind_each<'a>(&'a self, view: &'a ClusterView) -> BTreeMap<&'a String, Vec<&'a NodeInfo>> {
+        let (mut names, mut behind) =
+            (BTreeMap::<SocketAddr, Vec<&String>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for (name, addresses) in &self.list {
+            addresses.iter().for_each(|address| names.entry(*address).or_default().push(name));
+        }
+        for node in view.nodes().values() {
+            let gossip = &node.addresses.gossip;
+            let found = gossip.parse().ok().and_then(|address: SocketAddr| names.get(&address));
+            let literal = self.list.get_key_value(gossip).map(|(name, _)| name);
+            for name in found.into_iter().flatten().copied().chain(literal) {
+                behind.entry(name).or_default().push(node);
+            }
+        }
+        behind
     }
 }
 

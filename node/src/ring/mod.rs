@@ -9,6 +9,7 @@
 
 mod absence;
 mod agent;
+mod candidates;
 mod editor;
 mod election;
 mod founding;
