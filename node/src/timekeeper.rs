@@ -3,15 +3,16 @@
 //! Once a second each node asks the members for their time (`ReadClock`). A reading counts as taken half-way between question
 //! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count. The node approaches the median
 //! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as in a virtual machine that was paused, it sets its time
-//! at once.
+//! at once. A large cluster is `asked` no more often than a small one.
 //!
 //! A node that starts takes the time of any member that knows it. If none does, the first member in the ring record begins with
 //! the median of the members' wall clocks, but not before the last flush: all tags lie above that, and would never be settled.
 
+mod asked;
 mod readings;
 
 use crate::{
-    limits,
+    limits::CLOCKS_ASKED,
     metrics::Metrics,
     replica::{Done, ReplicaRequest, Replicas},
 };
@@ -35,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Time between two polls of the other members' clocks.
 const EVERY: Duration = Duration::from_secs(1);
-/// The same as long as the time is not known.
+/// The same as long as the time is not known. In a large cluster it is taken for each member that was asked.
 const HURRY: Duration = Duration::from_millis(20);
 /// How often a member is asked in a poll.
 const QUESTIONS: u32 = 3;
@@ -95,9 +96,13 @@ impl Timekeeper {
             }
             let waited = began.get_or_insert_with(Instant::now).elapsed();
             let turn = async {
-                self.poll(&view, poll, waited, &mut readings).await;
-                let known = self.time().is_trusted();
-                tokio::time::sleep(if known { EVERY } else { HURRY }).await;
+                let asked = self.poll(&view, poll, waited, &mut readings).await;
+                if self.time().is_trusted() {
+                    self.replicas.peers.cores.ticks.next(EVERY).await;
+                } else {
+                    let is_large = view.members().len() > CLOCKS_ASKED + 1;
+                    tokio::time::sleep(if is_large { EVERY.min(HURRY * asked as u32) } else { HURRY }).await;
+                }
             };
             tokio::select! {
                 biased;
@@ -111,19 +116,67 @@ impl Timekeeper {
         &self.replicas.local.time
     }
 
-    async fn poll(&self, view: &Arc<ClusterView>, poll: usize, waited: Duration, readings: &mut Readings) {
+    /// Asks members for their time, and follows their answers. Returns how many it has asked at once.
+    async fn poll(
+        &self,
+        view: &Arc<ClusterView>,
+        poll: usize,
+        waited: Duration,
+        readings: &mut Readings,
+    ) -> usize {
         let known = self.time().is_trusted();
-        let members = others(view, if known { limits::CLOCKS_ASKED } else { usize::MAX }, poll);
-        let name = |member: u16| &view.member(member).node_id;
-        let (questions, patience) = if known { (QUESTIONS, ANSWER) } else { (1, FIRST_ANSWER) };
         readings.forget(self.time().monotonic());
-        for _ in 0..questions {
-            for reading in self.ask(view, &members, patience).await {
-                readings.hear(name(reading.sample.member), reading);
+        let (few, jury) = (asked::few(view, known, poll), asked::jury(view, known, poll));
+        let heard = self.hear(view, &few, known, readings).await;
+        let samples = Vec::from_iter(heard.iter().map(|reading| reading.sample));
+        if self.time().ahead_us().is_some_and(|own| asked::confirm(&samples, few.len(), own)) {
+            self.follow(view, heard, few.len(), waited, readings);
+            return few.len();
+        }
+        if !known && !few.is_empty() {
+            // Any member that knows the time will do, also one of an earlier poll.
+            let mut knowing = readings.of(named(view, &jury));
+            knowing.retain(|reading| reading.sample.trusted);
+            if !knowing.is_empty() {
+                self.follow(view, knowing, jury.len(), waited, readings);
+                return few.len();
+            }
+            if !asked::may_begin(view, waited) {
+                return few.len();
             }
         }
-        let mut heard = readings.of(members.iter().map(|member| (*member, name(*member))));
-        if !known {
+        let heard = self.hear(view, &jury, known, readings).await;
+        self.follow(view, heard, jury.len(), waited, readings);
+        jury.len()
+    }
+
+    /// Asks `members`, and returns the best that each has said of late.
+    async fn hear(
+        &self,
+        view: &Arc<ClusterView>,
+        members: &[u16],
+        known: bool,
+        readings: &mut Readings,
+    ) -> Vec<Reading> {
+        let (questions, patience) = if known { (QUESTIONS, ANSWER) } else { (1, FIRST_ANSWER) };
+        for _ in 0..questions {
+            for reading in self.ask(view, members, patience).await {
+                readings.hear(&view.member(reading.sample.member).node_id, reading);
+            }
+        }
+        readings.of(named(view, members))
+    }
+
+    /// Sets the time by what was `heard` of so many members as were `asked`.
+    fn follow(
+        &self,
+        view: &ClusterView,
+        mut heard: Vec<Reading>,
+        asked: usize,
+        waited: Duration,
+        readings: &Readings,
+    ) {
+        if !self.time().is_trusted() {
             let Some(good) = readings.to_begin_with(heard, self.time().monotonic()) else { return };
             heard = good;
         }
@@ -131,7 +184,7 @@ impl Timekeeper {
         let own_ahead_us = self.time().ahead_us();
         let judgement = judge(&Standing {
             me: view.my_index(),
-            asked: members.len(),
+            asked,
             samples: &samples,
             wall_ahead_us: self.time().supposed_ahead_us(),
             own_ahead_us,
@@ -210,27 +263,6 @@ impl Timekeeper {
     }
 }
 
-/// At most `most` of the other members, in each poll those after the ones of the poll before.
-fn others(view: &ClusterView, most: usize, poll: usize) -> Vec<u16> {
-    let all = (0..view.members().len() as u16).filter(|member| Some(*member) != view.my_index());
-    let all: Vec<u16> = all.collect();
-    let count = all.len().min(most);
-    (0..count).map(|i| all[(poll * count + i) % all.len()]).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::test_support::view_of;
-
-    #[test]
-    fn every_other_member_has_its_turn() {
-        let view = view_of(6, 3, 8);
-        assert_eq!(others(&view, usize::MAX, 3), [1, 2, 3, 4, 5]);
-        let mut seen: Vec<u16> = (0..3).flat_map(|poll| others(&view, 2, poll)).collect();
-        seen.sort_unstable();
-        seen.dedup();
-        assert_eq!(seen, [1, 2, 3, 4, 5]);
-        assert!(others(&view_of(1, 1, 8), 8, 5).is_empty());
-    }
+fn named<'a>(view: &'a ClusterView, members: &'a [u16]) -> impl Iterator<Item = (u16, &'a NodeId)> {
+    members.iter().map(|member| (*member, &view.member(*member).node_id))
 }

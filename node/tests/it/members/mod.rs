@@ -9,6 +9,7 @@ mod first_members;
 mod founding;
 mod full_disk;
 mod interrupted_joins;
+mod many_members;
 mod outages;
 mod partitions;
 pub(crate) mod processes;
