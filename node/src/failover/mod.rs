@@ -9,12 +9,10 @@
 //!
 //! Every node also runs [`Probes`], to learn when its own clients may have gone elsewhere.
 
-mod followers;
 mod gap;
 mod probes;
 mod roster;
 
-pub(crate) use followers::Followers;
 pub(crate) use probes::Probes;
 pub(crate) use roster::{Reach, Roster, Target};
 
@@ -57,7 +55,6 @@ const FORMER_LIFE: Duration = Duration::from_secs(60);
 /// What this node knows of the nodes that take clients.
 pub(crate) struct Failover {
     pub(crate) config: FailoverConfig,
-    pub(crate) followers: Followers,
     cluster: Arc<Cluster>,
     peers: Arc<Peers>,
     // Held for an instant.
@@ -87,7 +84,6 @@ impl Failover {
             is_stopping: false.into(),
             rosters,
             former: Mutex::default(),
-            followers: Followers::default(),
         }
     }
 
@@ -105,12 +101,6 @@ impl Failover {
     pub(crate) fn former_rosters(&self) -> Vec<Arc<Roster>> {
         let former = self.former.lock();
         former.iter().take_while(|(at, _)| at.elapsed() < FORMER_LIFE).map(|(_, it)| it.clone()).collect()
-    }
-
-    /// The standalone address of the node that the [`Followers`] on `host` should use instead of this one.
-    pub(crate) fn other_master(&self, host: &str) -> Option<String> {
-        let roster = self.rosters.borrow().clone();
-        Some(self.followers.other_master(&roster, host, self.cluster.glance().me())?.standalone.clone())
     }
 
     /// Whether the heartbeats show this node to be cut off.

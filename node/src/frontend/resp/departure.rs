@@ -1,13 +1,12 @@
-//! Sends clients to other nodes: when this one is cut off or no longer their master, and before it stops.
+//! Sends clients to other nodes: when this one is cut off, and before it stops.
 
 use super::{
     RespFrontend,
     command::is_cluster_client,
     push::maintenance,
-    sentinel::split,
     session::{Mode, Session},
 };
-use crate::failover::{Failover, Followers, HEARTBEAT};
+use crate::failover::{Failover, HEARTBEAT};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -28,29 +27,13 @@ impl RespFrontend {
         })
     }
 
-    /// The address of the client's master, if this node must call itself a replica of it. See [`Followers`].
-    pub(super) fn other_master(&self, session: &Session) -> Option<String> {
-        let failover = self.failover.as_ref()?;
-        let may_follow = came_through_sentinel(failover, session)
-            && Followers::concerns(&session.library)
-            && Followers::includes(&session.name);
-        may_follow.then(|| failover.other_master(split(&session.peer).0))?
-    }
-
-    /// Such a client asks again when it reconnects, and otherwise only once a minute.
-    fn has_stale_role(&self, session: &Session) -> bool {
-        session.has_asked_role && session.sees_replica != self.other_master(session).is_some()
-    }
-
-    /// Closes connections whenever this node is cut off or changes its role for them, until `shutdown` completes.
+    /// Closes connections whenever this node is cut off, until `shutdown` completes.
     pub(crate) async fn close_misplaced(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let Some(mut rosters) = self.failover.as_deref().map(Failover::subscribe) else { return };
         let closing = async {
             while rosters.changed().await.is_ok() {
                 if rosters.borrow_and_update().reach.is_cut_off() {
                     self.clients.kill_where(|session| self.turns_away(session));
-                } else {
-                    self.clients.kill_where(|session| self.has_stale_role(session));
                 }
             }
         };

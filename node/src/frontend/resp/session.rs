@@ -82,8 +82,6 @@ pub(super) struct Session {
     pub(super) has_pinged: bool,
     /// It has sent `INFO replication`.
     pub(super) has_asked_role: bool,
-    /// `INFO` has last told it that this node is a replica.
-    pub(super) sees_replica: bool,
     /// It wants to hear of nodes that stop, come or go.
     pub(super) notifications: Option<Notifications>,
 }
@@ -167,7 +165,6 @@ impl Session {
             reads_replicas: false,
             has_pinged: false,
             has_asked_role: false,
-            sees_replica: false,
             notifications: None,
         }
     }

@@ -159,7 +159,7 @@ async fn sentinel_names_the_leader_and_announces_death_silence_and_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
+async fn clients_that_rely_on_events_follow_an_ordinary_database() {
     const QUESTION: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME db3";
     let mut nodes = Watched::start(&[]).await;
     let named = async |nodes: &Watched, by: usize| {
@@ -186,29 +186,6 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
     let heard = reply(nodes.sentinel[other], "CLIENT SETINFO lib-name rueidis\r\nPSUBSCRIBE *").await;
     assert!(heard.contains("db3") && !heard.contains("db15"), "rueidis buffers only 16 events: {heard}");
-
-    const LIBRARY: &str = "CLIENT SETINFO lib-name SE.Redis";
-    let (mut follower, port) = (Raw::connect(nodes.sentinel[heir]).await, nodes.standalone[heir]);
-    follower.send(format!("{LIBRARY}\r\n{QUESTION}\r\nPING\r\n").as_bytes()).await;
-    follower.until("+PONG").await;
-    let handshake = format!("CLIENT SETNAME shop-via-sentinel\r\n{LIBRARY}\r\nINFO replication\r\n");
-    let has_role =
-        async |role: &str| eventually(role, async || reply(port, &handshake).await.contains(role)).await;
-    has_role("role:master").await;
-    let mut client = Raw::connect(port).await;
-    client.send(format!("{handshake}PING\r\n").as_bytes()).await;
-    client.until("+PONG").await;
-    nodes.running[master] = nodes.serve(master, &[]);
-    assert_eq!(client.rest().await, "", "the former master hangs up");
-    has_role("role:slave").await;
-    assert!(reply(port, "INFO replication").await.contains("role:master"), "to other libraries");
-    let direct = reply(port, &format!("{LIBRARY}\r\nINFO replication\r\n")).await;
-    assert!(
-        direct.contains("role:master"),
-        "to a client on the same host that was given this port: {direct}"
-    );
-    drop(follower);
-    has_role("role:master").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

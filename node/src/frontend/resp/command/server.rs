@@ -5,8 +5,7 @@ use crate::{
     admin::{ClusterStatus, NodeStats},
     coordinator::Copies,
     frontend::resp::{
-        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, sentinel::split, session::Mode,
-        wire::request::Request,
+        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, session::Mode, wire::request::Request,
     },
     limits,
 };
@@ -68,17 +67,8 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
     };
     context.session.has_asked_role |= request.len() == 2 && is(request.argument(1), "replication");
     let (stats, status) = (context.frontend.info.stats(), context.frontend.info.status());
-    let master = context.frontend.other_master(context.session);
-    if asked("replication") {
-        context.session.sees_replica = master.is_some();
-    }
-    let facts = Facts {
-        frontend: context.frontend,
-        mode: context.session.mode,
-        stats: &stats,
-        status: &status,
-        master,
-    };
+    let facts =
+        Facts { frontend: context.frontend, mode: context.session.mode, stats: &stats, status: &status };
     let mut text = String::new();
     for (name, lines) in SECTIONS {
         if asked(name) {
@@ -116,8 +106,6 @@ struct Facts<'a> {
     mode: Mode,
     stats: &'a NodeStats,
     status: &'a ClusterStatus,
-    /// The address of the node that this client should use instead.
-    master: Option<String>,
 }
 
 type Lines = Vec<(&'static str, String)>;
@@ -252,16 +240,8 @@ fn stats_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     ]
 }
 
-fn replication_lines(facts: &Facts<'_>) -> Lines {
-    let mut lines = match facts.master.as_deref().map(split) {
-        None => vec![("role", "master".into())],
-        Some((host, port)) => vec![
-            ("role", "slave".into()),
-            ("master_host", host.into()),
-            ("master_port", port.into()),
-            ("master_link_status", "up".into()),
-        ],
-    };
+fn replication_lines(_: &Facts<'_>) -> Lines {
+    let mut lines = vec![("role", "master".into())];
     // No node has a stream of replication, and `ROLE` tells the same offset.
     lines.extend(
         ["connected_slaves", "master_repl_offset", "repl_backlog_active"].map(|field| (field, "0".into())),

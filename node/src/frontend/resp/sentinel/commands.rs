@@ -67,7 +67,7 @@ impl Connection<'_> {
         let name = str::from_utf8(request.argument(2)).ok().filter(|name| is_name(name));
         let name = name.ok_or(CommandError::NotOffered("No such master with that name"));
         let master = |name: &str| self.asker().master(roster, name).ok_or(CommandError::NoMaster);
-        let followed = |name: &str| master(name).inspect(|_| self.follow(name));
+        let followed = |name: &str| master(name).inspect(|_| self.frontend.note_asked(name));
         match (&request.argument(1).to_ascii_uppercase()[..], request.len()) {
             (b"GET-MASTER-ADDR-BY-NAME" | b"GET-PRIMARY-ADDR-BY-NAME", 3) => {
                 let (host, port) = masters::split(&followed(name?)?.standalone);

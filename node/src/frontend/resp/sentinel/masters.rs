@@ -18,7 +18,7 @@ pub(super) struct Asker<'a> {
 pub(super) type Event = (&'static str, String);
 
 /// `dbN` is database N, and any other name database 0.
-pub(super) fn database(name: &str) -> Database {
+fn database(name: &str) -> Database {
     let number = name.strip_prefix("db").and_then(|number| number.parse::<u8>().ok());
     number.and_then(Database::new).unwrap_or_default()
 }
@@ -28,7 +28,7 @@ pub(super) fn name_of(database: Database) -> String {
 }
 
 /// The host, without brackets, and the port of an address.
-pub(in crate::frontend::resp) fn split(address: &str) -> (&str, &str) {
+pub(super) fn split(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host.trim_matches(['[', ']']), port)
 }

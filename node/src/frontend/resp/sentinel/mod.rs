@@ -14,8 +14,6 @@ mod commands;
 mod masters;
 mod table;
 
-pub(super) use masters::split;
-
 use super::{
     command::CommandError,
     wire::{
@@ -26,7 +24,7 @@ use super::{
 };
 use crate::{
     admin::ClusterInfo,
-    failover::{Failover, Followers, Roster},
+    failover::{Failover, Roster},
     frontend::{Authorizer, receive::receive},
     limits,
     metrics::Connections,
@@ -152,12 +150,6 @@ impl SentinelFrontend {
     }
 }
 
-impl Drop for Connection<'_> {
-    fn drop(&mut self) {
-        self.frontend.failover.followers.remove(self.id);
-    }
-}
-
 impl<'a> Connection<'a> {
     fn new(frontend: &'a SentinelFrontend, id: u64, peer: String) -> Self {
         Self {
@@ -177,14 +169,6 @@ impl<'a> Connection<'a> {
 
     fn asker(&self) -> Asker<'_> {
         Asker { peer: &self.peer, library: &self.library }
-    }
-
-    /// Notes that the client has asked for the master of this name.
-    fn follow(&self, name: &str) {
-        self.frontend.note_asked(name);
-        if Followers::concerns(&self.library) {
-            self.frontend.failover.followers.add(self.id, split(&self.peer).0, masters::database(name));
-        }
     }
 
     fn subscriptions(&self) -> usize {
