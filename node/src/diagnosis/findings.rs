@@ -31,6 +31,7 @@ pub(super) enum Kind {
     Rebuilding,
     FailedRequests,
     RefusedCommands,
+    UnsafeClient,
     OtherSettings,
     Proxied,
     EarlierLoss,
@@ -61,6 +62,7 @@ impl Kind {
             Self::Rebuilding => "rebuilding",
             Self::FailedRequests => "failed_requests",
             Self::RefusedCommands => "refused_commands",
+            Self::UnsafeClient => "unsafe_client",
             Self::OtherSettings => "other_settings",
             Self::Proxied => "proxied",
             Self::EarlierLoss => "earlier_loss",
@@ -87,6 +89,7 @@ impl<'a> Finding<'a> {
             Kind::RefusedSecret
             | Kind::RefusedCluster
             | Kind::RefusedCommands
+            | Kind::UnsafeClient
             | Kind::OtherSettings
             | Kind::Proxied
             | Kind::EarlierLoss => false,
@@ -117,6 +120,7 @@ pub(super) fn all<'a>(facts: &'a Facts, details: &Details, is_available: bool) -
         findings.extend(from_symptoms(node, is_alone));
     }
     findings.extend(vitals::findings(facts, details));
+    findings.extend(super::dotnet::findings(facts, details));
     findings.sort_by_key(|finding| finding.kind);
     findings
 }

@@ -3,6 +3,7 @@
 //! It is public only for the `shoal` command, and no part of the supported API.
 
 mod copies;
+mod dotnet;
 mod findings;
 #[cfg(test)]
 mod tests;
@@ -61,6 +62,8 @@ pub struct Node {
 /// What only a node can add to the [`Facts`], which the command also derives from the status of an older release.
 #[derive(Debug, Default)]
 pub(crate) struct Details {
+    /// The hosts of StackExchange.Redis at each node's standalone port, and whether the node has a Sentinel port.
+    pub(crate) dotnet: BTreeMap<String, (Vec<String>, bool)>,
     /// Of each node that tells.
     pub(crate) vitals: BTreeMap<String, Vitals>,
     /// The members that answer, and whose gossip does not arrive.

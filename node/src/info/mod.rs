@@ -86,8 +86,12 @@ pub(crate) struct NodeFacts {
     symptoms: Survey<Vec<(NodeId, Symptoms)>>,
     vitals: Survey<Vec<(NodeId, Vitals)>>,
     traffic: Survey<Vec<(NodeId, Bytes)>>,
+    dotnet: Survey<Vec<(NodeId, DotnetHosts)>>,
     periods: Survey<Vec<(NodeId, Vec<Period>)>>,
 }
+
+/// The hosts of StackExchange.Redis at a node's standalone port, and whether the node has a Sentinel port.
+type DotnetHosts = (Vec<String>, bool);
 
 /// What there is to read of a node.
 pub(crate) struct Parts {
@@ -144,6 +148,7 @@ impl NodeFacts {
             symptoms: Survey::default(),
             vitals: Survey::default(),
             traffic: Survey::default(),
+            dotnet: Survey::default(),
             periods: Survey::default(),
         }
     }
@@ -229,6 +234,10 @@ impl Reporter for NodeFacts {
 
     fn vitals(&self) -> Vitals {
         self.own_vitals()
+    }
+
+    fn dotnet_hosts(&self) -> DotnetHosts {
+        (self.parts.resp.dotnet_hosts.connected(), self.parts.failover.config.sentinel.is_some())
     }
 
     fn encoded_traffic(&self) -> Vec<u8> {

@@ -4,9 +4,10 @@ use super::{NodeFacts, Parts, checks::keys_without_quorum_among, survey::call_ea
 use crate::{
     admin::{ClusterInfo as _, NodeStatus},
     diagnosis::{Details, Diagnosis, Facts, FewCopies, Node},
+    replica::Reporter as _,
 };
-use futures::future::join;
-use shoal_peer::message::{GetSymptoms, GetVitals, Symptoms};
+use futures::future::join3;
+use shoal_peer::message::{GetDotnetHosts, GetSymptoms, GetVitals, Symptoms};
 use shoal_proto::types::NodeId;
 
 /// Fewer throttled requests are a short burst.
@@ -46,9 +47,10 @@ impl NodeFacts {
         let Parts { cluster, peers, replicas, .. } = &self.parts;
         let mut unheard = self.linked_without_gossip();
         let asked = [self.living_others(|_| true), unheard.clone()].concat();
-        let (mut symptoms, mut vitals) = join(
+        let (mut symptoms, mut vitals, mut dotnet) = join3(
             self.symptoms.answers(call_each(peers.clone(), asked.clone(), GetSymptoms)),
-            self.vitals.answers(call_each(peers.clone(), asked, GetVitals)),
+            self.vitals.answers(call_each(peers.clone(), asked.clone(), GetVitals)),
+            self.dotnet.answers(call_each(peers.clone(), asked, GetDotnetHosts)),
         )
         .await;
         // The stream to a frozen member stands for a while, too.
@@ -56,7 +58,9 @@ impl NodeFacts {
         let view = cluster.view();
         symptoms.push((view.me().clone(), self.own_symptoms()));
         vitals.push((view.me().clone(), self.own_vitals()));
+        dotnet.push((view.me().clone(), self.dotnet_hosts()));
         let details = Details {
+            dotnet: dotnet.into_iter().map(|(node, told)| (node.to_string(), told)).collect(),
             vitals: vitals.into_iter().map(|(node, vitals)| (node.to_string(), vitals)).collect(),
             unheard: unheard.iter().map(NodeId::to_string).collect(),
             few_copies: FewCopies::of(&view, *replicas),

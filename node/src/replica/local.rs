@@ -39,6 +39,12 @@ pub trait Reporter: Send + Sync {
         Vitals::default()
     }
 
+    /// The hosts of StackExchange.Redis at its standalone port, and whether it has a Sentinel port.
+    #[doc(hidden)]
+    fn dotnet_hosts(&self) -> (Vec<String>, bool) {
+        Default::default()
+    }
+
     /// Its recent requests, as an encoded `Traffic`.
     #[doc(hidden)]
     fn encoded_traffic(&self) -> Vec<u8> {

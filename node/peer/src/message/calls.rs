@@ -209,6 +209,8 @@ calls! {
     82 GetUnsaved -> Option<(u64, String)>;
     /// What is wrong with the node, for an operator who asks another one.
     83 GetSymptoms -> Symptoms;
+    /// Hosts of StackExchange.Redis at the node's standalone port, and whether the node has a Sentinel port.
+    99 GetDotnetHosts -> (Vec<String>, bool);
     /// The message `Traffic` of `diagnostics.proto`, encoded. The node then samples its callers for a while.
     84 GetTraffic -> Bytes;
     /// The node's requests of the last minutes.

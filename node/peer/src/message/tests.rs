@@ -84,6 +84,7 @@ fn samples() -> Vec<(Request, Reply)> {
             NoteResume { node: NodeId::new("a").unwrap(), previous: 1, start: 2 }.into(),
             Reply::NoteResume(true),
         ),
+        (GetDotnetHosts.into(), Reply::GetDotnetHosts((vec!["10.0.0.1".into()], true))),
         (GetUnsaved.into(), Reply::GetUnsaved(Some((2, "full".into())))),
         (
             GetSymptoms.into(),

@@ -143,6 +143,7 @@ pub struct RespCounters {
     subscriptions: AtomicU64,
     blocked: AtomicU64,
     pub(crate) refusals: stats::refusals::Refusals,
+    pub(crate) dotnet_hosts: stats::dotnet::DotnetHosts,
 }
 
 impl RespCounters {

@@ -54,6 +54,8 @@ pub(super) struct Session {
     pub(super) name: Bytes,
     /// The client library's name.
     pub(super) library: Bytes,
+    /// Keeps its host among the [`DotnetHosts`](super::stats::dotnet::DotnetHosts).
+    pub(super) dotnet_host: Option<Arc<str>>,
     /// The client library's version.
     pub(super) library_version: Bytes,
     /// The client has said goodbye: nothing more is read.
@@ -151,6 +153,7 @@ impl Session {
             with_outcome: false,
             name: Bytes::new(),
             library: Bytes::new(),
+            dotnet_host: None,
             library_version: Bytes::new(),
             closing: false,
             replies: Replies::On,

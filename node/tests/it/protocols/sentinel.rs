@@ -5,7 +5,7 @@ use crate::{
     security::tls::{dial, trusting},
     support::{
         certificates::Authority,
-        child::Process,
+        child::{Process, run},
         cluster::{PATIENCE, TestCluster, ask, connect, eventually},
         ports::{free, free_addresses},
         raw::{Raw, http_get},
@@ -186,6 +186,32 @@ async fn clients_that_rely_on_events_follow_an_ordinary_database() {
     nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
     let heard = reply(nodes.sentinel[other], "CLIENT SETINFO lib-name rueidis\r\nPSUBSCRIBE *").await;
     assert!(heard.contains("db3") && !heard.contains("db15"), "rueidis buffers only 16 events: {heard}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_warns_of_stackexchange_redis_while_it_uses_a_port_that_sentinel_names() {
+    let nodes = Watched::start(&[]).await;
+    let greeted = async |address, library: &str| {
+        let mut client = Raw::connect(address).await;
+        assert_eq!(client.ask(&[b"CLIENT", b"SETINFO", b"lib-name", library.as_bytes()]).await, "+OK");
+        client
+    };
+    let warns_of = async |expected: &[usize]| {
+        let status =
+            run(&["status", "--json", "--node", &nodes.listen[0].grpc.to_string()], b"").await.json();
+        let (verdict, causes) =
+            (&status["diagnosis"]["verdict"], status["diagnosis"]["causes"].as_array().unwrap());
+        let warnings = causes.iter().filter(|cause| cause["kind"] == "unsafe_client");
+        let named =
+            warnings.flat_map(|cause| cause["nodes"].as_array().unwrap()).map(|it| it.as_str().unwrap());
+        verdict == "OK" && named.eq(expected.iter().map(|i| nodes.listen[*i].gossip.to_string()))
+    };
+    let _safe =
+        [greeted(nodes.listen[2].resp, "SE.Redis").await, greeted(nodes.standalone[0], "redis-py").await];
+    let client = greeted(nodes.standalone[1], "SE.Redis-DC").await;
+    eventually("another node warns of it", async || warns_of(&[1]).await).await;
+    drop(client);
+    eventually("the warning ends", async || warns_of(&[]).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,7 +33,10 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
         }
         ("SETINFO", 4) => {
             match request.argument(2) {
-                field if is(field, "LIB-NAME") => session.library = checked(request.shared(3), "lib-name")?,
+                field if is(field, "LIB-NAME") => {
+                    session.library = checked(request.shared(3), "lib-name")?;
+                    session.dotnet_host = frontend.counters.dotnet_hosts.note(session);
+                }
                 field if is(field, "LIB-VER") => {
                     session.library_version = checked(request.shared(3), "lib-ver")?
                 }

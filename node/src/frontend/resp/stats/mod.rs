@@ -4,6 +4,7 @@
 //! include waiting for other nodes and for commands that arrived together.
 
 pub(super) mod command_stats;
+pub(super) mod dotnet;
 pub(super) mod logging;
 pub(super) mod refusals;
 pub(super) mod since_reset;
