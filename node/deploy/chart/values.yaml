@@ -36,9 +36,10 @@ tlsSecret: ""
 
 # The label of Kubernetes nodes that names their zone. Reading it takes a ClusterRole; "" needs none and ignores zones.
 zoneLabel: topology.kubernetes.io/zone
-# The Service leads clients to ready pods of their own zone, if there are any. "" spreads them over all pods, which is better if most
-# clients run in one zone. It takes effect from Kubernetes 1.31 on.
-trafficDistribution: PreferClose
+# By default the Service spreads clients over all ready pods. PreferSameZone (before Kubernetes 1.34, PreferClose) keeps them in their
+# own zone, which saves traffic between zones. Choose it only with at least two pods in each zone: a pod that is cut off from the others
+# stays ready, and the clients of its zone need another one to move to.
+trafficDistribution: ""
 clusterDomain: cluster.local
 # Whether the primary addresses of pods are IPv6.
 ipv6: false
@@ -53,7 +54,8 @@ ipv6: false
 storage:
   size: 1Gi
   className: ""
-  # Keeps the data when all pods stop. Make `size` as large as the memory limit.
+  # Keeps the data when all pods stop. Make `size` as large as the memory limit. Pods get 20 s for each GB of it to write their snapshot,
+  # and twice that to load it.
   snapshots: false
 
 # A second volume for the values that memory evicts: see MEMORY.md. Take a class of local disks.
@@ -75,7 +77,7 @@ backup:
 
 # How long a terminating pod waits for Services to stop sending it clients.
 preStopSeconds: 5
-# Surplus pods hand their keys over one after another, and all must finish within this time.
+# Surplus pods hand their keys over one after another, and all must finish within this time. A large volume with snapshots raises it.
 terminationGracePeriodSeconds: 600
 
 monitoring:

@@ -127,7 +127,15 @@ everything=(--set 'monitoring.serviceMonitor=true,monitoring.alerts=true,monitor
 expect 0 ' 0 chart.* failed' helm lint --strict "shoal-$version.tgz" "${everything[@]}"
 expect 0 'alert: ShoalNodeNotReady' render "${everything[@]}"
 expect 0 'shoal.json: .*shoal_requests_total' render "${everything[@]}"
-expect 0 'trafficDistribution: PreferClose' render
+if render | grep trafficDistribution; then fail 'the clients of a zone may have only one pod'; fi
+expect 0 'trafficDistribution: PreferSameZone' render --set trafficDistribution=PreferSameZone
+# Both Services and the pod name each port of clients.
+render --set sentinel=true,settings.memcached=0.0.0.0:11211 >manifests
+for port in 7379 7380 7381 26379 27379 11211; do expect 0 '^3$' grep -cE "name: [a-z]+, (port|containerPort): ${port}[, ]" manifests; done
+expect 0 'terminationGracePeriodSeconds: 600$' render --set storage.size=100G
+expect 0 'terminationGracePeriodSeconds: 600$' render --set storage.snapshots=true
+expect 0 'terminationGracePeriodSeconds: 4120$' render --set storage.snapshots=true,storage.size=100G
+expect 0 'failureThreshold: 10996$' render --set storage.snapshots=true,storage.size=0.5Ti
 expect 0 'name: grpc, port: 7381, appProtocol: tcp' render
 expect 0 'name: http, port: 7380, appProtocol: https' render "${everything[@]}"
 expect 0 'default \(write\), metrics \(read\)' check_pod 10.0.0.1

@@ -71,6 +71,28 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- end }}
 {{- end }}
 
+{{/* The TCP ports of both Services. A service mesh would take `grpc` for plaintext HTTP/2, and refuse both TLS and Shoal's own frames. */}}
+{{- define "shoal.ports" -}}
+- { name: resp, port: 7379, appProtocol: tcp }
+- { name: http, port: 7380, appProtocol: {{ if .Values.tlsSecret }}https{{ else }}http{{ end }} }
+- { name: grpc, port: 7381, appProtocol: tcp }
+{{- if .Values.sentinel }}
+- { name: sentinel, port: 26379, appProtocol: tcp }
+- { name: standalone, port: 27379, appProtocol: tcp }
+{{- end }}
+{{- with .Values.settings.memcached }}
+- { name: memcached, port: {{ splitList ":" . | last | int }}, appProtocol: tcp }
+{{- end }}
+{{- end }}
+
+{{/* How long a slow disk takes to write or to read a snapshot that fills the volume: 20 s for each GB, as the nodes assume. */}}
+{{- define "shoal.snapshotSeconds" -}}
+{{- $size := .Values.storage.size }}
+{{- $unit := regexFind "[A-Za-z]*$" $size }}
+{{- $bytes := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- .Values.storage.snapshots | ternary (divf (mulf (trimSuffix $unit $size) (get $bytes $unit | default 1)) 5e7 | ceil | int) 0 }}
+{{- end }}
+
 {{/* Empty without flash. An upgrade with `--reuse-values` may lack the section. */}}
 {{- define "shoal.flashGibibytes" -}}
 {{- with (.Values.flash).gibibytes }}{{ int . }}{{ end }}

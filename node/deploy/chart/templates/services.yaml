@@ -8,18 +8,8 @@ spec:
   {{- end }}
   selector:
     {{- include "shoal.selector" . | nindent 4 }}
-  # A service mesh would take `grpc` for plaintext HTTP/2, and refuse both TLS and Shoal's own frames.
   ports:
-    - { name: resp, port: 7379, appProtocol: tcp }
-    - { name: http, port: 7380, appProtocol: {{ if .Values.tlsSecret }}https{{ else }}http{{ end }} }
-    - { name: grpc, port: 7381, appProtocol: tcp }
-    {{- if .Values.sentinel }}
-    - { name: sentinel, port: 26379, appProtocol: tcp }
-    - { name: standalone, port: 27379, appProtocol: tcp }
-    {{- end }}
-    {{- with .Values.settings.memcached }}
-    - { name: memcached, port: {{ splitList ":" . | last | int }}, appProtocol: tcp }
-    {{- end }}
+    {{- include "shoal.ports" . | nindent 4 }}
 ---
 # For nodes and Prometheus: all pods.
 apiVersion: v1
@@ -35,7 +25,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     {{- include "shoal.selector" . | nindent 4 }}
+  # Sentinel and CLUSTER SLOTS name the addresses of pods, which a service mesh reaches only on the ports of a headless Service.
   ports:
-    - { name: http, port: 7380, appProtocol: {{ if .Values.tlsSecret }}https{{ else }}http{{ end }} }
-    - { name: grpc, port: 7381, appProtocol: tcp }
+    {{- include "shoal.ports" . | nindent 4 }}
     - { name: gossip, port: 7382, protocol: UDP }

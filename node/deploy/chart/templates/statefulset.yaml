@@ -1,6 +1,7 @@
 {{- if and .Values.replicas (lt (int .Values.replicas) (int .Values.owners)) }}
 {{- fail (printf "replicas must be 0 or at least owners, which is %d" (int .Values.owners)) }}
-{{- end -}}
+{{- end }}
+{{- $snapshotSeconds := include "shoal.snapshotSeconds" . | int -}}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "shoal.metadata" . }}
@@ -25,7 +26,8 @@ spec:
       serviceAccountName: {{ include "shoal.name" . }}
       # Their variables would look like settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      # A pod may spend the first half on waiting until it is safe to stop, and a minute of the second on its other steps.
+      terminationGracePeriodSeconds: {{ max .Values.terminationGracePeriodSeconds (ternary (add $snapshotSeconds 60 | mul 2) 0 (gt $snapshotSeconds 0)) }}
       securityContext: {{ toJson .Values.podSecurityContext }}
       {{- range $field, $value := pick .Values "affinity" "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
       {{- if $value }}
@@ -68,6 +70,9 @@ spec:
             - { name: sentinel, containerPort: 26379 }
             - { name: standalone, containerPort: 27379 }
             {{- end }}
+            {{- with .Values.settings.memcached }}
+            - { name: memcached, containerPort: {{ splitList ":" . | last | int }} }
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -78,7 +83,7 @@ spec:
             {{ include "shoal.probe" (list . "live") }}
             periodSeconds: 2
             timeoutSeconds: 2
-            failureThreshold: 900
+            failureThreshold: {{ max 900 $snapshotSeconds }}
           livenessProbe:
             {{ include "shoal.probe" (list . "live") }}
             timeoutSeconds: 5
