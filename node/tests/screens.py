@@ -9,6 +9,8 @@ One client floods a key, one reads a huge value, and then an owner freezes. With
 import argparse
 import contextlib
 import html
+import http.client
+import http.server
 import os
 import re
 import shlex
@@ -91,7 +93,39 @@ class Scene:
         return subprocess.run(command, check=True, capture_output=True, text=True, timeout=PATIENCE).stdout
 
 
+@contextlib.contextmanager
+def proxy(prefix, address):
+    """Serves the HTTP port at `address` below `prefix`, and nothing else. Yields that URL."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            if not f"{self.path}/".startswith(f"{prefix}/"):
+                self.send_error(404)
+                return
+            with contextlib.closing(http.client.HTTPConnection(address, timeout=PATIENCE)) as node:
+                node.request("GET", self.path.removeprefix(prefix) or "/")
+                answer = node.getresponse()
+                self.send_response_only(answer.status)
+                for header in answer.getheaders():
+                    self.send_header(*header)
+                self.end_headers()
+                self.wfile.write(answer.read())
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}{prefix}"
+        server.shutdown()
+
+
+def check_prefix(scene):
+    with proxy("/ops/cache", scene.nodes[0].address("http")) as root:
+        works = has("all keys have a quorum", f'href="{root}/metrics"', f'href="{root}/cluster.json"')
+        for url in (f"{root}/", root):
+            until(f"the page works at {url}", lambda url=url: scene.browse("--dump-dom", url=url), works)
+
+
 def check(scene):
+    check_prefix(scene)
     scene.load(ODD_NAME, ODD_KEY)
     scene.start_top()
     key = re.escape(r"hot\u{1b}[2J<hr id=x>")
