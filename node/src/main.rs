@@ -2,14 +2,13 @@
 
 mod cli;
 
-use clap::Parser as _;
 use cli::{Cli, output};
 use std::process::ExitCode;
 use tokio::runtime::Runtime;
 
 fn main() -> ExitCode {
     let _flush = output::FlushGuard;
-    let cli = Cli::parse();
+    let cli = Cli::of_process();
     let runtime = cli.runtime();
     let run = |runtime: Runtime| {
         let outcome = runtime.block_on(cli.run());

@@ -13,6 +13,7 @@ mod explain;
 mod flush;
 mod health;
 mod heap;
+mod help;
 mod hot_keys;
 mod http_client;
 mod key_argument;
@@ -50,7 +51,7 @@ mod trace;
 mod ttl;
 mod workers;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::{num::NonZeroUsize, process::ExitCode, thread::available_parallelism};
 use tokio::runtime::{Builder, Runtime};
 
@@ -139,7 +140,7 @@ enum Command {
     /// Show the keys with the most requests
     #[command(name = "hotkeys")]
     HotKeys(hot_keys::HotKeys),
-    /// Replay a trace of requests and measure the answers
+    /// Send generated load or replay a trace, and measure the answers
     Bench(Box<bench::Bench>),
     /// Check the settings of a node and show what it would run with
     CheckConfig(check_config::CheckConfig),
@@ -150,6 +151,13 @@ enum Command {
 }
 
 impl Cli {
+    /// Reads the command line, or prints what is wrong with it and exits.
+    pub(crate) fn of_process() -> Self {
+        let mut shoal = help::grouped(Self::command());
+        Self::from_arg_matches(&shoal.get_matches_mut())
+            .unwrap_or_else(|error| error.format(&mut shoal).exit())
+    }
+
     /// The runtime the command runs on.
     pub(crate) fn runtime(&self) -> anyhow::Result<Runtime> {
         if matches!(self.command, Command::Serve(_) | Command::Dev(_)) {
@@ -211,7 +219,6 @@ impl Cli {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     #[test]
     fn no_two_flags_clash() {

@@ -316,8 +316,8 @@ async fn a_tokens_file_without_tokens_gets_a_warning() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_explains_itself() {
     let overview = run(&["--help"], b"").await;
-    let commands = overview.text().lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<&str> = commands.map_while(|line| line.split_whitespace().next()).collect();
+    let commands = overview.text().lines().take_while(|line| *line != "Options:");
+    let names = Vec::from_iter(commands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()));
     for name in ["get", "mget", "set", "del", "ttl", "explain", "status", "ring", "check-config"] {
         assert!(names.contains(&name), "{names:?}");
     }
