@@ -10,17 +10,28 @@ const MACHINES: usize = 24;
 /// No run lasts so long.
 const LONG_GRACE: Duration = Duration::from_secs(900);
 
-/// `docs/internals/TESTING.md` describes each.
+/// What happens to the members in one part of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Episode {
+    /// Several nodes join, leave and replace others at the same time. At a random step of the change, some die, restart, are cut off or
+    /// accept no connections.
     Change,
+    /// Up to half of the members are cut off or frozen, usually for longer than `dead_node_grace`.
     Split,
+    /// A minority dies. Newcomers may take its places, and one of the dead may return afterwards.
     Deaths,
+    /// Members stop one after another, each when it reports that it is safe to stop. They may return with an empty disk, or at another
+    /// address.
     Restarts,
+    /// A member or a gateway restarts about twenty times.
     CrashLoop,
+    /// No node can connect to a certain member or new node, and meanwhile another member stops.
     Undialable,
+    /// A member restarts from an old image of its disk.
     Rollback,
+    /// Nodes start from copies of the members' disks, at other addresses.
     Clones,
+    /// A node of a second cluster starts at the address of a dead member. The clusters may use the same names.
     Neighbours,
 }
 

@@ -9,6 +9,9 @@
 //! `SENTINEL` has `GET-MASTER-ADDR-BY-NAME`, `MASTER`, `MASTERS`, `SENTINELS`, `CKQUORUM` and `MYID`, and `REPLICAS` is empty.
 //! `MASTERS` lists `db0` to `db15` and `sentinel_names`. The master of an ordinary database is chosen by the client's host, or
 //! for ioredis by its connection. A returned node is announced when it is ready.
+//!
+//! A subscriber gets the events of all names that `MASTERS` lists; ioredis only of those in use. One that subscribes to `*`, or to
+//! `+switch-master` and `+sdown` in one command, as Lettuce does, at once gets each name's latest switch of the last minute.
 
 mod commands;
 mod masters;
