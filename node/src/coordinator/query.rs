@@ -171,8 +171,8 @@ impl Coordinator {
         Ok((self.inspect_aside(program, vec![item(found.entry())], false).await?, Some(found)))
     }
 
-    /// Has an owner run the query if a read might fetch a large value: it has several keys of one slot, the owners differ, or they run
-    /// the last release, whose batches take no queries. `None` leaves it to a read, with half of the time.
+    /// Has an owner run the query if a read might fetch a large value: it has several keys of one slot, the owners differ, or the
+    /// batch could not carry the query. `None` leaves it to a read, with half of the time.
     async fn delegate(
         &self,
         program: &Arc<Program>,

@@ -69,7 +69,7 @@ pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
     }
 }
 
-/// Whether `members` may be cut off within `window` from now. Never beside the last release, which holds no lease.
+/// Whether `members` may be cut off within `window` from now.
 pub(super) async fn revoke(
     replicas: &Replicas,
     record: &RingRecord,

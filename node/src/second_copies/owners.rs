@@ -9,7 +9,7 @@ use shoal_proto::types::Vnode;
 
 /// Whether this node's copies of `vnode` are extra. It prepares to be the home while it rebuilds, and before a change of members ends.
 pub(super) fn has_other_home(view: &ClusterView, vnode: Vnode) -> bool {
-    // Such a read asks one owner, whichever that is.
+    // With misses at ONE, a read does not go on to the home, so no copy is extra.
     let has_misses_at_one = view.record().is_none_or(|record| record.settings().has_misses_at_one());
     let is_preceded = |owners: &[u16]| {
         owners.iter().take_while(|owner| Some(**owner) != view.my_index()).any(|owner| serves(view, *owner))

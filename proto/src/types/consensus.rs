@@ -1,4 +1,4 @@
-//! The two phases in which the owners of a vnode agree on edits. `docs/PROTOCOL.md` has the rules.
+//! The two phases in which the owners of a vnode agree on edits. `docs/internals/PROTOCOL.md` has the rules.
 
 use super::{Entry, Key, Output, Splice, Tag, UnixMillis, Value, Version, Vnode};
 use smallvec::SmallVec;

@@ -184,7 +184,7 @@ impl CrossSlot<'_> {
         let base = read.outcome.revision.zip(read.value.as_ref());
         let patch =
             base.zip(item).and_then(|(base, item)| replace::patch(key.clone(), base, item, needs_room));
-        // The leader of an older release takes only whole values.
+        // If the leader answers the patch with an error, it gets the whole value.
         if let Some(patch) = patch
             && let Output::Integer(stored) = perform(patch).await?
         {

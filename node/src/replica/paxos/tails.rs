@@ -27,7 +27,7 @@ pub(crate) struct Unconfirmed {
     pub(crate) key: Key,
     pub(crate) edit: Entry,
     pub(crate) replaced: Found,
-    /// That of the operation, with its first key.
+    /// The operation's receipt. Only the edit of its first key has it.
     pub(crate) receipt: Option<Arc<Receipt>>,
     /// The owners that get a hint once it is confirmed.
     pub(crate) missed_by: Vec<NodeId>,
