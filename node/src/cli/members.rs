@@ -1,7 +1,7 @@
 //! `shoal join`, `shoal leave`, `shoal remove` and `shoal replicas`.
 
 use super::{key_commands::Target, output, remote::Remote};
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
@@ -11,6 +11,8 @@ use tokio::time::Instant;
 
 /// How often it is looked how far a change is.
 const LOOK: Duration = Duration::from_millis(200);
+/// How long the asked node may fail to answer while a change is watched. It may be busy with that change, paused or restarting.
+const SILENCE: Duration = Duration::from_secs(30);
 /// How long a node that has left is given to pass on what it keeps for others.
 const FAREWELL: Duration = Duration::from_secs(10);
 
@@ -150,18 +152,34 @@ pub(super) async fn finished(remote: &Remote, begun: u64) -> anyhow::Result<Stat
     let style = ProgressStyle::with_template("{bar:40} {msg}")?;
     let bar = ProgressBar::new(0).with_style(style).with_finish(ProgressFinish::AndClear);
     loop {
-        let status = remote.status().await?;
+        let status = look(SILENCE, || remote.status()).await?;
         if status.epoch >= begun && status.phase == Phase::New {
             return Ok(status);
         }
         if !bar.is_hidden()
-            && let Some(progress) = remote.client().change_progress().await?
+            && let Ok(Some(progress)) = remote.client().change_progress().await
         {
             bar.set_length(progress.vnodes.into());
             bar.set_position(progress.vnodes_done.into());
             bar.set_message(Progress::from(progress).to_string());
         }
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// The status, from a node that may be away for `patience`.
+async fn look<T, F: Future<Output = anyhow::Result<T>>>(
+    patience: Duration,
+    ask: impl Fn() -> F,
+) -> anyhow::Result<T> {
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Err(_) if began.elapsed() < patience => tokio::time::sleep(LOOK).await,
+            status => {
+                return status.context("the change goes on, but the node no longer tells how far it is");
+            }
+        }
     }
 }
 
@@ -200,4 +218,20 @@ fn report(target: &Target, status: &Status, node: &NodeId, done: &str) -> anyhow
         output::line(format!("{node} {done}: epoch {epoch}, {members} members"))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::anyhow;
+    use std::{cell::Cell, future::ready};
+
+    #[tokio::test]
+    async fn a_change_is_watched_through_an_absence_of_the_node_but_not_for_ever() {
+        for (patience, is_watched) in [(Duration::MAX, true), (Duration::ZERO, false)] {
+            let has_asked = Cell::new(false);
+            let status = || ready(if has_asked.replace(true) { Ok(()) } else { Err(anyhow!("no answer")) });
+            assert_eq!(look(patience, status).await.is_ok(), is_watched);
+        }
+    }
 }
