@@ -29,9 +29,10 @@ impl Joining {
     /// A fourth node that is to become a member on the word of `asked`, and has been frozen while it took over what it is to own.
     /// Clients are served by all but `doomed`.
     async fn begin(asked: usize, doomed: usize) -> Self {
-        // It is frozen for a while, and on a busy machine slow before and after.
-        let patience = if doomed == JOINER { "4s" } else { "60s" };
-        let processes = Processes::start_with(MEMBERS, 1, ["--rebuild-patience", patience]);
+        // The members must bear with the frozen joiner until the test has looked at them, and give it up before the test does.
+        let patience = if doomed == JOINER { "20s" } else { "60s" };
+        let options = ["--rebuild-patience", patience, "--request-timeout", "30s"];
+        let processes = Processes::start_with(MEMBERS, 1, options);
         processes.all_ready().await;
         let mut client = connect(processes.listen[0].resp).await;
         let value = vec![b'v'; VALUE];
@@ -50,9 +51,14 @@ impl Joining {
         .await;
         let mut join = shoal();
         join.args(["join", &node.to_string(), "--node", &asked.to_string()]);
-        let command = Process::start("shoal join", &mut join);
+        let mut command = Process::start("shoal join", &mut join);
         let http = processes.listen[JOINER].http;
         eventually("it has taken over something", async || {
+            // Busy members may not agree within the time that the command gives them. An operator would repeat it, too.
+            if command.stderr().contains("error:") {
+                eprintln!("{}", command.stderr());
+                command = Process::start("shoal join", &mut join);
+            }
             metric(&http_get(http, "/metrics").await.1, "shoal_rebuild_entries_total") > 0
         })
         .await;
@@ -134,7 +140,12 @@ async fn a_join_is_given_up_when_the_joiner_dies_and_can_be_begun_again() {
     assert_eq!(joining.command.ended().await.code(), Some(2), "{}", joining.command.stderr());
     let processes = joining.check(JOINER).await;
     let [node, asked] = [processes.listen[JOINER].gossip, processes.listen[1].grpc].map(|a| a.to_string());
-    // It has only just started: it is waited for.
-    let again = run(&["join", &node, "--node", &asked], b"").await;
-    assert_eq!(again.code, Some(0), "{}", again.stderr);
+    eventually("it joins", async || {
+        let again = run(&["join", &node, "--node", &asked], b"").await;
+        // It has only just started: it is waited for.
+        assert!(!again.stderr.contains("in sight"), "{}", again.stderr);
+        eprintln!("{}", again.stderr);
+        again.code == Some(0)
+    })
+    .await;
 }

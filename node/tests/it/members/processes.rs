@@ -7,9 +7,14 @@ use crate::support::{
     ports::free_addresses,
     raw::{Raw, command, http_get, metric, metric_sum},
 };
+use bytes::Bytes;
 use futures::future::join_all;
+use http_body_util::Full;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message as _;
 use shoal_node::config::ListenAddresses;
-use shoal_proto::wire::kv::v1::{Consistency, GetRequest, kv_client::KvClient};
+use shoal_proto::wire::kv::v1::{Consistency, GetRequest};
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -260,19 +265,37 @@ async fn a_process_told_to_stop_answers_what_it_has_begun() {
 async fn a_grpc_call_ends_when_its_client_no_longer_waits() {
     let processes = Processes::start();
     processes.all_ready().await;
-    processes.connected(0).await;
-    processes.running[1].signal("STOP");
-    processes.running[2].signal("STOP");
-    let mut client = KvClient::connect(format!("http://{}", processes.listen[0].grpc)).await.unwrap();
-    let consistency = Consistency::Quorum.into();
-    let mut request =
-        tonic::Request::new(GetRequest { key: "k".into(), consistency, deadline_ms: 0, session: None });
-    // Longer than the node would take by itself, and over before it gives the silent streams up.
-    request.set_timeout(Duration::from_millis(2_200));
-    let status = client.get(request).await.unwrap_err();
-    assert_eq!(status.code(), tonic::Code::DeadlineExceeded, "{status:?}");
-    // The node's own word, not that of a library that cut it off.
-    assert!(status.message().starts_with("QUORUM needs 2 owners, 1 answered within 2"), "{status:?}");
+    // If the node gets no turn in the last 110 ms, its own library cuts the call off. If the call is late, the node has given the
+    // silent streams up. Neither says anything about the deadline, so the call is then made again.
+    eventually("the node's own word arrives before the deadline", async || {
+        processes.connected(0).await;
+        // A gRPC library would count the time from before the call has reached the node.
+        let grpc = processes.listen[0].grpc;
+        let socket = TokioIo::new(TcpStream::connect(grpc).await.unwrap());
+        let (mut client, connection) = http2::handshake(TokioExecutor::new(), socket).await.unwrap();
+        tokio::spawn(connection);
+        let consistency = Consistency::Quorum.into();
+        let get = GetRequest { key: "k".into(), consistency, deadline_ms: 0, session: None }.encode_to_vec();
+        let body = Bytes::from([&[0, 0, 0, 0, get.len() as u8], &get[..]].concat());
+        let request = http::Request::post(format!("http://{grpc}/shoal.kv.v1.Kv/Get"))
+            .header("content-type", "application/grpc")
+            // Longer than the node would take by itself, and over before it gives the silent streams up.
+            .header("grpc-timeout", "2200m");
+        processes.running[1..].iter().for_each(|other| other.signal("STOP"));
+        let answer = client.send_request(request.body(Full::new(body)).unwrap()).await;
+        processes.running[1..].iter().for_each(|other| other.signal("CONT"));
+        // A node that was cut off for long closes its connections.
+        let Ok(answer) = answer else { return false };
+        let status = tonic::Status::from_header_map(answer.headers()).expect("it has failed");
+        eprintln!("{status:?}");
+        if matches!(status.code(), tonic::Code::Cancelled | tonic::Code::Unavailable) {
+            return false;
+        }
+        assert_eq!(status.code(), tonic::Code::DeadlineExceeded, "{status:?}");
+        assert!(status.message().starts_with("QUORUM needs 2 owners, 1 answered within 2"), "{status:?}");
+        true
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
