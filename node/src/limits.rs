@@ -311,6 +311,8 @@ pub const RESP_SLOW_WEIGHT: usize = 64;
 pub(crate) const RESP_TURN_SCRIPTS: usize = 128;
 /// Pipelined edits of one slot that run as one atomic operation.
 pub const RESP_SERIES: usize = 48;
+/// Commands of one slot and connection that may be under way and wait for each other, while those of other slots pass them.
+pub(crate) const RESP_SLOT_DEPTH: usize = 8;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.
 pub(crate) const BLOCKED_TURNS: usize = 32;
 /// Keys of blocked clients in one question to an owner.

@@ -155,6 +155,12 @@ impl RuntimeConfig {
         self.values.redeliver_pops.load(Relaxed) != 0
     }
 
+    /// Whether a RESP connection keeps order only among the commands of one hash slot.
+    #[inline]
+    pub(crate) fn orders_by_slot(&self) -> bool {
+        self.values.pipeline_order.load(Relaxed) != 0
+    }
+
     /// How `DUMP` writes hashes with expiring fields.
     pub(crate) fn dump_format(&self) -> Format {
         Format::ALL[self.values.dump_format.load(Relaxed) as usize]

@@ -10,6 +10,8 @@ pub(super) const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug
 /// What Redis calls some of them.
 const REDIS_LOG_LEVELS: [(&str, &str); 4] =
     [("nothing", "off"), ("warning", "warn"), ("notice", "info"), ("verbose", "debug")];
+/// Among which commands a connection keeps order.
+const ORDERS: [&str; 2] = ["connection", "slot"];
 /// Classes of clients whose replies Redis limits; here there is but the first.
 const NORMAL: &str = "normal";
 
@@ -38,6 +40,8 @@ pub(super) enum Notation {
     Codec,
     /// `true` or `false`.
     Switch,
+    /// `connection` or `slot`.
+    Order,
 }
 
 impl Notation {
@@ -59,6 +63,10 @@ impl Notation {
                 text.parse().map(|it: EventClasses| it.to_bits().into()).map_err(|_| EventClasses::EXPECTED)
             }
             Self::Switch => text.parse::<bool>().map(u64::from).map_err(|_| "expected true or false"),
+            Self::Order => {
+                let place = ORDERS.iter().position(|order| order.eq_ignore_ascii_case(text));
+                place.map(|place| place as u64).ok_or("expected connection or slot")
+            }
             Self::Format => text.parse().map(|format: Format| format as u64),
             Self::Codec => text.parse().map(|codec: Codec| codec as u64),
             Self::Level => {
@@ -83,6 +91,7 @@ impl Notation {
             Self::Level => Consistency::LEVELS[value as usize].name().into(),
             Self::Events => EventClasses::from_bits(value as u32).to_string(),
             Self::Switch => (value != 0).to_string(),
+            Self::Order => ORDERS[value as usize].into(),
             Self::Format => Format::ALL[value as usize].name().into(),
             Self::Codec => Codec::ALL[value as usize].name().into(),
             Self::Log => LOG_LEVELS[value as usize].into(),
@@ -135,6 +144,7 @@ mod tests {
             (Notation::OutputLimit, 1 << 20),
             (Notation::Level, 3),
             (Notation::Log, 2),
+            (Notation::Order, 1),
         ] {
             assert_eq!(notation.parse(&notation.show(value)), Ok(value), "{notation:?}");
         }

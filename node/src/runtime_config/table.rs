@@ -67,6 +67,7 @@ live_settings! { |config|
     cluster_pubsub, "", Switch, 0..=1 => first(config, "cluster_pubsub", Notation::Switch).unwrap_or(0);
     cluster_strict, "", Switch, 0..=1 => first(config, "cluster_strict", Notation::Switch).unwrap_or(0);
     redeliver_pops, "", Switch, 0..=1 => first(config, "redeliver_pops", Notation::Switch).unwrap_or(0);
+    pipeline_order, "", Order, 0..=1 => first(config, "pipeline_order", Notation::Order).unwrap_or(0);
     dump_format, "", Format, 0..=Format::ALL.len() as u64 - 1 => first(config, "dump_format", Notation::Format).unwrap_or(Format::Valkey9 as u64);
     log, "loglevel", Log, 0..=5 => AS_STARTED;
 }

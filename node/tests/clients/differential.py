@@ -4,7 +4,7 @@
 It compares every reply, the keyspace events, and the keys afterwards. The commands come singly, in pipelines, in MULTI and in
 scripts, in RESP2 and RESP3, with elements up to 300 kB. They use one connection at the default levels, or all nodes at QUORUM. Of
 five nodes, two are no owners of a key. A third cluster has a single-slot database. Without --quick, some sequences begin with a
-collection of 20 MB.
+collection of 20 MB. The sequences take both values of `pipeline_order`.
 
 It starts its own servers. SHOAL names the program, target/debug/shoal by default. REDIS_SERVER names Redis 8.8; without one,
 micromamba installs it below target. `random_commands.py` has the commands.
@@ -30,6 +30,7 @@ SHRINK_SECONDS = 30
 HUGE_EVERY = 37
 # These answer with a part of what exceeds an atomic operation.
 READS_PARTS, ATOMIC_BYTES = {"XREAD", "XREADGROUP", "XCLAIM", "XAUTOCLAIM"}, 9 << 20
+ORDERS = ["connection", "slot"]
 SINGLE_SLOT = "--single-slot-databases=0"
 # ARGV has each command behind its length.
 SCRIPT = """local replies, at = {}, 1
@@ -193,6 +194,7 @@ class Side:
 class Comparison:
     def __init__(self, shoal_ports, redis_port):
         self.shoal, self.redis, self.runs = Side(shoal_ports), Side([redis_port]), itertools.count()
+        self.order = ORDERS[0]
         [[_, *names]] = self.redis.nodes[2][0].frames(["ACL", "CAT", "read"])
         self.reading = {name.decode() for name in names}
 
@@ -202,6 +204,7 @@ class Comparison:
         names = {key: f"{{{sequence.tag}{'' if sequence.has_one_slot else key}}}{run}{key}" for key in KEYS}
         keys = list(names.values())
         self.shoal.ask_all(["CL", "QUORUM" if sequence.is_quorum else "DEFAULT"], sequence.protocol)
+        self.shoal.ask_all(["CONFIG", "SET", "pipeline_order", self.order])
         for side in self.shoal, self.redis:
             side.ask_all(["CONFIG", "SET", "notify-keyspace-events", "KA" if sequence.has_events else ""])
         try:
@@ -291,6 +294,7 @@ def parse_options():
     parser.add_argument("--nodes", type=int, action="append", choices=range(3, 10), help="default: 3, 5, and 4 with --single-slot")
     parser.add_argument("--single-slot", action="store_true", help="the clusters of --nodes have a single-slot database")
     parser.add_argument("--async", dest="is_async", action="store_true", help="all default levels are ONE, also that of edits")
+    parser.add_argument("--order", choices=ORDERS, help="the value of pipeline_order; default: drawn for each sequence")
     parser.add_argument("--family", action="append", choices=FAMILIES, help="default: all")
     parser.add_argument("--failures", type=int, default=1, help="stop after so many")
     is_quick = parser.parse_args().quick
@@ -313,8 +317,9 @@ def main():
                 is_huge = at % HUGE_EVERY == HUGE_EVERY - 1
                 sequence = Author(random.Random(f"{options.seed} {nodes} {at}"), family, is_single_slot).sequence(nodes, STEPS, is_huge)
                 commands += sum(len(step.commands) for step in sequence.steps)
+                order = comparison.order = options.order or random.Random(f"order {options.seed} {nodes} {at}").choice(ORDERS)
                 if difference := comparison.difference(sequence):
-                    print(f"To repeat: --seed {options.seed} {cluster} --family {family} --first {at} --sequences 1")
+                    print(f"To repeat: --seed {options.seed} {cluster} --order {order} --family {family} --first {at} --sequences 1")
                     describe(*comparison.shrink(sequence, difference))
                     failures += 1
                     if failures == options.failures:

@@ -4,7 +4,7 @@ use super::{
     declare::{Derived, Setting, settings},
     regions::{Prefixes, RegionList},
     text::{Reader, Text},
-    units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name},
+    units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name, PipelineOrder},
 };
 use shoal_membership::config::GossipConfig;
 use shoal_node::{
@@ -160,6 +160,8 @@ settings! {
     cluster_strict: bool = "false", "BOOL";
     /// Return an element to its list if the node of its BLPOP, BRPOP or BLMPOP dies; it may then be delivered twice
     redeliver_pops: bool = "false", "BOOL";
+    /// Keep order among all pipelined commands of a RESP connection, or only among those of one hash slot
+    pipeline_order: PipelineOrder = "connection", "connection|slot";
     /// How DUMP writes hashes with expiring fields: for valkey 9, for redis 7.4, or portable, which drops their expiries
     dump_format: Format = "valkey", "FORMAT";
     /// Allow DEBUG SLEEP, which pauses all RESP clients of the node

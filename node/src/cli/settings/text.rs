@@ -1,4 +1,4 @@
-use super::units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name};
+use super::units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name, PipelineOrder};
 use shoal_node::{
     config::OnLoss,
     rdb::Format,
@@ -124,6 +124,7 @@ from_str! {
     ByteSize: "expected a size such as 512MiB or 4GiB",
     LogFilter: "expected error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug",
     LogFormat: "expected text or json",
+    PipelineOrder: "expected connection or slot",
     Consistency: Consistency::EXPECTED,
     EventClasses: "expected letters out of Ag$lshzxetdKE",
     Format: "expected valkey, redis or portable",

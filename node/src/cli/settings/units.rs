@@ -29,6 +29,25 @@ impl FromStr for LogFormat {
     }
 }
 
+/// Among which commands a RESP connection keeps order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PipelineOrder {
+    Connection,
+    Slot,
+}
+
+impl FromStr for PipelineOrder {
+    type Err = Malformed;
+
+    fn from_str(text: &str) -> Result<Self, Malformed> {
+        match text.to_ascii_lowercase().as_str() {
+            "connection" => Ok(Self::Connection),
+            "slot" => Ok(Self::Slot),
+            _ => Err(Malformed),
+        }
+    }
+}
+
 /// A short name without blanks, under the rules of node ids: it travels in every round of gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Name(String);

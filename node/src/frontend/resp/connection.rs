@@ -17,6 +17,7 @@ mod requests;
 mod socket;
 mod timeout;
 mod tracking;
+mod written_slots;
 
 pub(super) use socket::until;
 

@@ -10,6 +10,8 @@
 //!
 //! Any other command runs by itself. The replies to a pipeline leave together, unless one takes over 5 ms or the client sends
 //! more meanwhile. Those of one batch always wait for each other.
+//!
+//! [`overlap`] says which commands may be under way together. With `pipeline_order = "slot"`, [`slots`] applies that to each slot.
 
 mod admission;
 mod alone;
@@ -22,6 +24,7 @@ mod oversized;
 mod quorum_batch;
 mod same_slot;
 mod set_expire;
+pub(super) mod slots;
 
 use super::{
     Backend, RespFrontend,
@@ -51,6 +54,7 @@ use overlap::Overlap;
 use quorum_batch::QuorumBatch;
 use same_slot::SameSlotBatch;
 use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
+use slots::{OpenSlots, Stretch};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -73,6 +77,8 @@ pub(super) struct Pipeline<'a> {
     same_slot: SameSlotBatch,
     keys: OpenKeys,
     overlap: Overlap,
+    /// Present where order is kept only within each slot.
+    slots: Option<Box<OpenSlots>>,
     /// The key of the last write, if that is a `SET`.
     last_set: Option<KeyHash>,
     /// Something about all keys is under way, or a blocking command.
@@ -103,6 +109,8 @@ pub(super) enum Done {
     Parts(Vec<Done>),
     /// The window has room for the next command.
     Admitted(Permit),
+    /// The postponed reads of this stretch have been repeated.
+    Passed(Stretch),
 }
 
 impl<'a> Pipeline<'a> {
@@ -119,6 +127,7 @@ impl<'a> Pipeline<'a> {
             same_slot: SameSlotBatch::default(),
             keys: OpenKeys::default(),
             overlap: Overlap::NoWrites,
+            slots: None,
             last_set: None,
             about_all: false,
             admitted: 0,
@@ -156,7 +165,28 @@ impl<'a> Pipeline<'a> {
     #[inline]
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         let commands = plan.commands();
-        let is_free = |command: &Command| match (command.key(), command.is_read()) {
+        self.admits_in_order(plan)
+            || (self.has_room(commands.len())
+                && (self.joins_edit(plan)
+                    || self.joins_set(plan)
+                    || (self.overlap.admits(plan)
+                        && (commands.iter().all(|it| self.is_free(plan, it)) || self.joins_same_slot(plan)))
+                    || self.slots_admit(plan, Overlap::admits)))
+    }
+
+    /// The same for a command of a transaction that is not atomic. There, only reads overlap each other.
+    pub(super) fn admits_in_transaction(&self, plan: &Plan) -> bool {
+        let commands = plan.commands();
+        self.admits_in_order(plan)
+            || (self.has_room(commands.len())
+                && ((self.overlap.only_reads_with(plan) && commands.iter().all(|it| self.is_free(plan, it)))
+                    || self.slots_admit(plan, Overlap::only_reads_with)))
+    }
+
+    /// Whether the keys under way admit this `command` of `plan`.
+    #[inline]
+    fn is_free(&self, plan: &Plan, command: &Command) -> bool {
+        match (command.key(), command.is_read()) {
             (None, _) => false,
             (Some(key), false) if matches!(command, Command::Set(..) | Command::Delete(_)) => {
                 self.keys.admits_store(key.as_bytes())
@@ -164,13 +194,7 @@ impl<'a> Pipeline<'a> {
             (_, false) => keys_of(command).all(|key| self.keys.admits_write(key)),
             (_, true) => keys_of(command)
                 .all(|key| self.keys.admits_read(key, suits_quorum_batch(plan) && self.has_open_batch())),
-        };
-        self.admits_in_order(plan)
-            || (self.has_room(commands.len())
-                && (self.joins_edit(plan)
-                    || self.joins_set(plan)
-                    || (self.overlap.admits(plan)
-                        && (commands.iter().all(is_free) || self.joins_same_slot(plan)))))
+        }
     }
 
     /// Whether `plan` may start now and overlaps nothing. Edits of one slot run in order, and so do `SET`s at ONE that wait
@@ -237,7 +261,9 @@ impl<'a> Pipeline<'a> {
         now: UnixMillis,
         start_one: impl FnOnce(&mut Self, Command, Terms) -> Option<Answer>,
     ) -> Option<Answer> {
-        let overlap = if self.joins_edit(&plan) { self.overlap } else { self.overlap.with(&plan) };
+        let joins_edit = self.joins_edit(&plan);
+        self.note_slots(&plan, joins_edit);
+        let overlap = if joins_edit { self.overlap } else { self.overlap.with(&plan) };
         let Plan { commands, terms, .. } = plan;
         self.admitted += commands.len();
         let answer = match commands {
@@ -246,6 +272,8 @@ impl<'a> Pipeline<'a> {
         };
         if answer.is_none() {
             self.overlap = overlap;
+        } else if let Some(slots) = &mut self.slots {
+            slots.clear();
         }
         answer
     }
@@ -279,6 +307,7 @@ impl<'a> Pipeline<'a> {
             return Some(self.logged_answer(&plan, result, now));
         }
         let joined = self.joins_set(&plan).then(|| self.overlap.with_expiry(&plan)).flatten();
+        self.note_slots(&plan, false);
         let overlap = joined.unwrap_or_else(|| self.overlap.with(&plan));
         self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
         self.bytes += command.payload_bytes();
@@ -310,7 +339,7 @@ impl<'a> Pipeline<'a> {
         self.start_with(plan, now, |pipeline, command, terms| {
             pipeline.note(&command, &terms);
             let read = pipeline.run_one(command, terms, pipeline.running.is_empty());
-            pipeline.running.push_back(event.then(|()| read).boxed());
+            pipeline.push(event.then(|()| read).boxed());
             None
         });
     }
@@ -351,6 +380,7 @@ impl<'a> Pipeline<'a> {
             self.end_quorum_batch();
             self.end_same_slot(dispatcher);
             self.end_atomic_batch(dispatcher);
+            self.slots.iter_mut().for_each(|slots| slots.end_stretch());
         }
     }
 
@@ -367,6 +397,7 @@ impl<'a> Pipeline<'a> {
                 Some(Done::Answer(answer, _share)) => break Some(answer),
                 Some(Done::Postponed(plan)) => self.read_again(*plan),
                 Some(Done::Admitted(permit)) => self.admission.reserved = Some(permit),
+                Some(Done::Passed(stretch)) => drop(stretch),
                 Some(Done::Parts(parts)) => {
                     parts.into_iter().rev().for_each(|part| self.running.push_front(ready(part).boxed()));
                 }
@@ -382,6 +413,7 @@ impl<'a> Pipeline<'a> {
     fn forget(&mut self) {
         self.admission.finish(self.admitted);
         self.keys.clear();
+        self.slots.iter_mut().for_each(|slots| slots.clear());
         (self.overlap, self.about_all) = (Overlap::NoWrites, false);
         (self.admitted, self.bytes) = (0, 0);
     }
@@ -478,7 +510,7 @@ impl<'a> Pipeline<'a> {
             }
             command => {
                 self.end_atomic_batch(dispatcher);
-                self.running.push_back(self.run_one(command, terms, self.running.is_empty()));
+                self.push(self.run_one(command, terms, self.running.is_empty()));
             }
         }
     }
@@ -489,7 +521,7 @@ impl<'a> Pipeline<'a> {
         if let Some(done) = (&mut sent).now_or_never() {
             sent = ready(done).boxed();
         }
-        self.running.push_back(sent);
+        self.push(sent);
     }
 
     /// Runs a command that must be waited for. There is always room for its value if it `is_next` to be answered; otherwise a read may
@@ -597,7 +629,7 @@ impl<'a> Pipeline<'a> {
             Some(plan) => plan.commands().iter().for_each(|command| self.note(command, &terms)),
             None => rest.iter().for_each(|(_, command, _)| self.note(command, &terms)),
         }
-        self.running.push_back(self.run_many(gathering, rest, terms, again));
+        self.push(self.run_many(gathering, rest, terms, again));
         None
     }
 

@@ -21,6 +21,7 @@ mod order;
 mod owners_work;
 mod read_sampling;
 mod sessions;
+mod slot_order;
 mod slow_links;
 mod slow_machines;
 mod smart_client;

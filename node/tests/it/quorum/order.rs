@@ -19,7 +19,7 @@ use std::{net::SocketAddr, time::Duration};
 const LARGE: usize = 300_000;
 
 /// Nodes with eight threads that neither give up on a slow owner nor repair a missing copy during a test.
-async fn start(count: usize) -> TestCluster {
+pub(super) async fn start(count: usize) -> TestCluster {
     start_on(count, 8).await
 }
 
@@ -44,6 +44,17 @@ fn foreign_keys(cluster: &TestCluster, node: usize) -> impl Iterator<Item = Stri
         !view.owners(view.vnode_of(key.as_bytes()).unwrap()).contains(&view.my_index().unwrap())
     };
     (0..).map(|number| format!("k{number}")).filter(is_foreign)
+}
+
+/// How many nodes hold `key`.
+pub(super) fn copies(cluster: &TestCluster, key: &str) -> usize {
+    let key = Key::new(key.to_owned()).unwrap();
+    let holds = |node: &usize| {
+        let local = cluster.node(*node).local();
+        let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
+        local.store.peek(vnode, &key, local.now()).is_some()
+    };
+    (0..cluster.nodes.len()).filter(holds).count()
 }
 
 /// Stores `v` on one owner alone, as a write at ONE does in its first millisecond.
@@ -98,15 +109,6 @@ async fn no_command_through_the_same_node_overtakes_a_large_write() {
 async fn every_owner_has_a_value_before_the_command_that_tells_of_it() {
     let cluster = start(5).await;
     let mut writer = cluster.connect(0).await;
-    let copies = |key: &str| {
-        let key = Key::new(key.to_owned()).unwrap();
-        let holds = |node: &usize| {
-            let local = cluster.node(*node).local();
-            let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
-            local.store.peek(vnode, &key, local.now()).is_some()
-        };
-        (0..5).filter(holds).count()
-    };
     let (small, large) = ("x", "x".repeat(LARGE));
     for round in 0..8 {
         let cases = [
@@ -120,7 +122,7 @@ async fn every_owner_has_a_value_before_the_command_that_tells_of_it() {
         for (case, commands) in cases.iter().enumerate() {
             let key = format!("k{round}:{case}");
             ask(&mut writer, &commands.replace(" k ", &format!(" {key} "))).await;
-            assert_eq!(copies(&key), 3, "case {case}");
+            assert_eq!(copies(&cluster, &key), 3, "case {case}");
         }
     }
 }

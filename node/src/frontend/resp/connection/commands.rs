@@ -1,6 +1,6 @@
 //! Decides what runs next: the fast path, a plan, or a command that the connection answers itself.
 
-use super::{Connection, fast_path::FastPath, input::Input};
+use super::{Connection, fast_path::FastPath, input::Input, order::may_defer};
 use crate::{
     cores::permits::Validity,
     frontend::{
@@ -8,7 +8,7 @@ use crate::{
         resp::{
             blocking::waiters::Unblocked,
             command::{self, AsyncHandler, Caller, CommandError, Context, Prepared},
-            pipeline::Arrival,
+            pipeline::{Arrival, slots::Deferral},
             plan::{Plan, answer::Answer},
             released,
             session::Replies,
@@ -63,6 +63,7 @@ impl Connection<'_> {
         let mut fast_path = self.dispatcher.filter(|_| known_time.is_some()).map(|it| FastPath::new(it, now));
         self.pipeline.arrival = Arrival { known_time, is_pipelined: self.input.prefetched.is_pipeline() };
         self.follow_swaps();
+        self.order.follow_setting(self.frontend, &mut self.pipeline);
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
         self.paused = false;
@@ -148,7 +149,7 @@ impl Connection<'_> {
                         break Turn::Wait;
                     }
                 }
-                Prepared::Plan(plan) if self.admits(&plan) => {
+                Prepared::Plan(plan) if !self.order.follows_writes && self.admits(&plan) => {
                     let is_dump = plan.terms.name == WITH_EXPIRY;
                     let slow_bytes =
                         plan.terms.is_slow.then(|| plan.program().map_or(0, |program| program.bytes()));
@@ -162,6 +163,7 @@ impl Connection<'_> {
                         break Turn::More;
                     }
                 }
+                Prepared::Plan(plan) if may_defer(&self.session, &self.pipeline, &plan) => self.defer(plan),
                 prepared if self.pipeline.is_empty() => self.answer(prepared),
                 prepared => {
                     self.waiting = Some(prepared);
@@ -196,6 +198,7 @@ impl Connection<'_> {
 
     fn drop_unstarted(&mut self) {
         self.input = Input::new();
+        self.pipeline.drop_deferred();
         if !self.has_begun_transaction() {
             self.waiting = None;
         }
@@ -224,8 +227,8 @@ impl Connection<'_> {
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         match self.session.transaction {
             _ if self.runs_one_by_one() => self.pipeline.is_empty(),
-            Phase::Running => self.pipeline.admits_in_order(plan),
             _ if plan.terms.is_ordered => self.pipeline.admits_in_order(plan),
+            Phase::Running => self.pipeline.admits_in_transaction(plan),
             _ => self.pipeline.admits(plan),
         }
     }
@@ -234,7 +237,9 @@ impl Connection<'_> {
     #[inline]
     fn start(&mut self, mut plan: Plan, now: UnixMillis) -> Option<Answer> {
         if !self.pipeline.joins_edit(&plan) {
-            plan.commands().iter().for_each(|command| self.order.written.note(command));
+            plan.commands()
+                .iter()
+                .for_each(|command| self.order.note(self.frontend, &self.pipeline, command));
         }
         self.pipeline.note_last(plan.commands().first());
         if self.session.tracking.is_some() {
@@ -244,6 +249,15 @@ impl Connection<'_> {
             Some(dispatcher) => self.pipeline.start(dispatcher, plan, now),
             None => released::start(&*self.frontend.backend, &mut self.pipeline, plan, now),
         }
+    }
+
+    /// Lets a plan wait for its slot, while those behind it go on.
+    fn defer(&mut self, plan: Plan) {
+        let dispatcher = self.dispatcher.expect("a foreign backend keeps the order of the connection");
+        plan.commands().iter().for_each(|it| self.order.note_deferred(self.frontend, &self.pipeline, it));
+        self.pipeline.note_last(None);
+        let permit = (!self.has_begun_transaction()).then(|| self.permit.clone());
+        self.pipeline.defer(dispatcher, plan, Deferral { follows_writes: self.order.follows_writes, permit });
     }
 
     /// Answers what needs no coordinator.

@@ -3,7 +3,7 @@
 //!
 //! The table of commands says which these are. Each gets the answer that its plan would give.
 
-use super::{Connection, input::Input, order::Order, replies::Outbox};
+use super::{Connection, input::Input, replies::Outbox};
 use crate::{
     auth::{Identity, Scope},
     coordinator::{Elements, Job, Located, OwnReads, RequestOptions},
@@ -244,7 +244,7 @@ impl<'a> Connection<'a> {
     /// its plan waiting, unless it may overtake them.
     #[inline]
     fn store(&mut self, short: &Short, write: Write, fast: &FastPath<'a>) -> Option<()> {
-        let Self { frontend, session, pipeline, order: Order { written, .. }, .. } = self;
+        let Self { frontend, session, pipeline, order, .. } = self;
         let input = &mut self.input.bytes;
         let is_permitted =
             |it: &&Identity| it.scope() >= Scope::Write && it.may_run_on(short.row, &input[short.word(1)]);
@@ -266,7 +266,7 @@ impl<'a> Connection<'a> {
             (plan.terms.protocol, plan.terms.may_overtake) = (protocol, may_overtake);
             plan
         };
-        let is_free = may_overtake && *written < Written::LargeValues;
+        let is_free = may_overtake && order.written < Written::LargeValues;
         let mut locate = || {
             self.input
                 .prefetched
@@ -280,14 +280,14 @@ impl<'a> Connection<'a> {
             self.overtake((short.row.head, &options), (command, located), fast);
             return Some(());
         }
-        if !pipeline.is_empty() || (!is_free && written.holds_back(&command)) {
+        if !pipeline.is_empty() || (!is_free && order.written.holds_back(&command)) {
             self.waiting = Some(Prepared::Plan(plan(command)));
             return Some(());
         }
         let time = (fast.now, pipeline.arrival.known_time);
         let stored = fast.dispatcher.try_begun(&command, &options, time, pipeline.tally());
         fast.dispatcher.begin(&command, &options, pipeline.tally());
-        written.note(&command);
+        order.note(frontend, pipeline, &command);
         pipeline.note_last(Some(&command));
         let mut writer = Writer::new(&mut self.outbox.output, protocol);
         match stored {
@@ -314,7 +314,7 @@ impl<'a> Connection<'a> {
             (fast.dispatcher, self.session.protocol, (fast.now, self.pipeline.arrival.known_time));
         self.input.prefetched.prefetch_vnodes(|keys| dispatcher.coordinator.prefetch_writes(keys));
         dispatcher.begin(&command, options, self.pipeline.tally());
-        self.order.written.note(&command);
+        self.order.note(self.frontend, &self.pipeline, &command);
         self.pipeline.note_last(Some(&command));
         let is_answered = fast.reads.leads(located)
             && self.pipeline.show(&mut self.outbox.output, |output, tally| {

@@ -1,10 +1,12 @@
 //! Holds a command back until it cannot overtake what came before it.
 
+use super::written_slots::WrittenSlots;
 use crate::{
     frontend::{
+        Command,
         order::Written,
         resp::{
-            RespFrontend, blocking, command::Prepared, pipeline::Pipeline, session::Session,
+            RespFrontend, blocking, command::Prepared, pipeline::Pipeline, plan::Plan, session::Session,
             transaction::Phase,
         },
     },
@@ -15,11 +17,16 @@ use shoal_commands::table::{
     Handler, Route, Subscription,
     flags::{MAY_WRITE, PUBSUB},
 };
+use shoal_proto::types::Key;
 
 /// What the next command of a connection may have to wait for, and has waited for.
 #[derive(Default)]
 pub(super) struct Order {
     pub(super) written: Written,
+    /// Where order is kept only within each slot, unless there are too many. Without them any slot may have been written.
+    written_slots: Option<WrittenSlots>,
+    /// It has to wait for the owners of earlier writes, and is deferred for that.
+    pub(super) follows_writes: bool,
     /// It has let blocked clients try first.
     has_yielded: bool,
     /// It has told the other nodes of its subscription.
@@ -27,6 +34,49 @@ pub(super) struct Order {
 }
 
 impl Order {
+    /// Applies `pipeline_order`, if that has changed and nothing is under way.
+    #[inline]
+    pub(super) fn follow_setting(&mut self, frontend: &RespFrontend, pipeline: &mut Pipeline<'_>) {
+        let by_slot = frontend.live.orders_by_slot();
+        if by_slot != pipeline.orders_by_slot() && pipeline.is_empty() && frontend.dispatcher.is_some() {
+            pipeline.order_by_slot(by_slot);
+            self.written_slots = None;
+        }
+    }
+
+    /// Notes what a command that begins writes.
+    #[inline]
+    pub(super) fn note(&mut self, frontend: &RespFrontend, pipeline: &Pipeline<'_>, command: &Command) {
+        if pipeline.orders_by_slot() {
+            self.note_slot(frontend, command);
+        }
+        self.written.note(command);
+    }
+
+    fn note_slot(&mut self, frontend: &RespFrontend, command: &Command) {
+        let is_plain_write = !command.is_read() && !matches!(command, Command::Perform(..));
+        let Some(key) = command.key().filter(|_| is_plain_write).map(Key::as_bytes) else { return };
+        if self.written == Written::Nothing {
+            self.written_slots = Some(WrittenSlots::default());
+        }
+        self.written_slots.take_if(|slots| !slots.note(frontend.slot_of(key), key));
+    }
+
+    /// Notes a command that is deferred. Later ones of its slot follow it, and so need not wait for the same writes again.
+    pub(super) fn note_deferred(
+        &mut self,
+        frontend: &RespFrontend,
+        pipeline: &Pipeline<'_>,
+        command: &Command,
+    ) {
+        if self.follows_writes
+            && let Some((slots, key)) = self.written_slots.as_mut().zip(command.key())
+        {
+            slots.forget(frontend.slot_of(key.as_bytes()));
+        }
+        self.note(frontend, pipeline, command);
+    }
+
     /// Whether `prepared` must wait for something outside its connection. The `pipeline` then waits for that, once it is empty.
     pub(super) fn must_wait<'a>(
         &mut self,
@@ -48,13 +98,14 @@ impl Order {
         pipeline: &mut Pipeline<'a>,
         prepared: &Prepared,
     ) -> bool {
+        self.follows_writes = false;
         let is_held_back = self.written > Written::Nothing
             && match prepared {
-                Prepared::Plan(plan) => {
-                    plan.commands().iter().any(|command| self.written.holds_back(command))
-                        && !pipeline.continues_run(plan)
-                        && !(plan.terms.may_overtake && self.written < Written::LargeValues)
+                Prepared::Plan(plan) if self.holds_back(frontend, pipeline, plan) => {
+                    self.follows_writes = self.written_slots.is_some() && may_defer(session, pipeline, plan);
+                    !self.follows_writes
                 }
+                Prepared::Plan(_) => false,
                 Prepared::Blocking(_) => true,
                 Prepared::Local(_, request) | Prepared::Async(_, request) => {
                     !matches!(session.transaction, Phase::Queueing(_))
@@ -71,6 +122,19 @@ impl Order {
         }
         self.written = Written::Nothing;
         frontend.backend.await_writes().map(|answered| pipeline.wait_until(answered)).is_some()
+    }
+
+    /// Whether `plan` may tell of earlier plain writes.
+    fn holds_back(&self, frontend: &RespFrontend, pipeline: &Pipeline<'_>, plan: &Plan) -> bool {
+        let concerns = |command: &Command| match &self.written_slots {
+            // A script may use keys of the slot that it has not declared.
+            Some(slots) if command.key().is_some() => command
+                .keys()
+                .any(|key| slots.has_other(frontend.slot_of(key), Some(key).filter(|_| !plan.terms.is_slow))),
+            _ => pipeline.orders_by_slot() || !pipeline.continues_run(plan),
+        };
+        plan.commands().iter().any(|command| self.written.holds_back(command) && concerns(command))
+            && !(plan.terms.may_overtake && self.written < Written::LargeValues)
     }
 
     /// A subscription is confirmed once the other nodes send its messages.
@@ -119,4 +183,10 @@ impl Order {
         }
         true
     }
+}
+
+/// Whether `plan` may wait for its slot while later commands start. The keys of a client with a cache are tracked as a read starts.
+#[inline]
+pub(super) fn may_defer(session: &Session, pipeline: &Pipeline<'_>, plan: &Plan) -> bool {
+    pipeline.may_defer(plan) && session.tracking.is_none()
 }

@@ -140,6 +140,10 @@ impl Connection<'_> {
             return command::prepare_asking(&mut self.transaction);
         }
         if self.session.transaction == Phase::Running {
+            // It has to run to its end, and some of its commands may not have started yet.
+            if self.transaction.len() == 0 && self.pipeline.orders_by_slot() && !self.pipeline.is_empty() {
+                return None;
+            }
             let Some(request) = self.transaction.pop() else {
                 self.session.transaction = Phase::None;
                 return self.next_request(None, now);

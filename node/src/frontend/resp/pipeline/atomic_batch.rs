@@ -34,7 +34,7 @@ impl<'a> Pipeline<'a> {
     pub(super) fn end_atomic_batch(&mut self, dispatcher: &'a Dispatcher) {
         if !self.atomic_batch.is_empty() {
             let (batch, share) = (mem::take(&mut self.atomic_batch), Share::of(&self.budget));
-            self.running.push_back(batch.finish(dispatcher, self.frontend, self.client, share).boxed());
+            self.push(batch.finish(dispatcher, self.frontend, self.client, share).boxed());
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) enum Overlap {
     ExpiringSets,
     /// Writes that may overtake each other.
     AtOne,
-    /// Different edits of one slot, which run as one operation.
+    /// Different edits of one slot, which run as one operation. Or any commands, if order is kept only within each slot.
     Mixed,
 }
 
@@ -57,6 +57,11 @@ impl Overlap {
             (Self::Run(last), Some(next)) => next.continues(last),
             (Self::AtOne | Self::Mixed, Some(_)) => false,
         }
+    }
+
+    /// Whether nothing that writes is under way once `plan` has started.
+    pub(super) fn only_reads_with(self, plan: &Plan) -> bool {
+        self == Self::NoWrites && plan.commands().iter().all(Command::is_read)
     }
 
     fn continued_by(self, next: Write) -> Option<Write> {

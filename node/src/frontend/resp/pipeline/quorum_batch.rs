@@ -66,8 +66,8 @@ impl<'a> Pipeline<'a> {
     pub(in crate::frontend::resp) fn admits_read(&self, key: &[u8]) -> bool {
         self.is_empty()
             || (self.has_room(1)
-                && self.overlap.admits_reads()
-                && self.keys.admits_read(key, self.has_open_batch()))
+                && ((self.overlap.admits_reads() && self.keys.admits_read(key, self.has_open_batch()))
+                    || self.slot_admits_read(key)))
     }
 
     /// Whether the next plain read or write joins a batch that is open.
@@ -108,6 +108,7 @@ impl<'a> Pipeline<'a> {
         job: Job,
     ) {
         dispatcher.begin_read(key, options.consistency, &mut self.tally);
+        self.note_slot_of_read(key);
         self.admitted += 1;
         self.bytes += key.len();
         let add = |requests: &mut Batch<'a>| requests.add_read((key, located), job, options);
@@ -131,6 +132,7 @@ impl<'a> Pipeline<'a> {
     ) {
         let key = call.keys[0].key.as_bytes();
         dispatcher.begin_edit(key, &mut self.tally);
+        self.note_slot_at_one(key);
         self.add_at_one(dispatcher, (name, protocol), (KeyHash::of(key), call.bytes()), |requests| {
             requests.add_edit(call, Some(located), options)
         });
@@ -159,6 +161,7 @@ impl<'a> Pipeline<'a> {
     ) {
         let bytes = command.payload_bytes();
         let Ok((key, job)) = dispatcher.job_of(command) else { unreachable!("a plain write is a job") };
+        self.note_slot_at_one(key.as_bytes());
         self.add_at_one(dispatcher, (name, protocol), (KeyHash::of(key.as_bytes()), bytes), |requests| {
             requests.add_located((key, located), job, options)
         });
@@ -219,6 +222,7 @@ impl<'a> Pipeline<'a> {
                 self.keys.note(KeyHash::of(key), Use::OrderedRead(None));
             }
             dispatcher.begin_read(key, session.consistency, &mut self.tally);
+            self.note_slot_of_read(key);
             self.bytes += key.len();
         }
         self.admitted += keys.len();
@@ -248,7 +252,7 @@ impl<'a> Pipeline<'a> {
         self.keys.end_batch();
         let mut share = Share::of(&self.budget);
         share.hold(batch.bytes());
-        self.running.push_back(batch.finish(self.frontend, self.client, share).boxed());
+        self.push(batch.finish(self.frontend, self.client, share).boxed());
     }
 
     /// Adds the command `name` on `key` to the batch by `add`. Returns whether it has to wait.

@@ -28,8 +28,10 @@ impl<'a> Pipeline<'a> {
     pub(super) fn joins_same_slot(&self, plan: &Plan) -> bool {
         let Commands::One(command) = &plan.commands else { return false };
         // A run on different keys is quicker side by side, since an operation on several takes a second round trip.
-        let would_wait =
-            || self.running.is_empty() && self.atomic_batch.is_empty() && !self.overlap.is_continued_by(plan);
+        let would_wait = || {
+            (self.running.is_empty() && self.atomic_batch.is_empty() && !self.overlap.is_continued_by(plan))
+                || self.waits_for_gathered_edits(plan)
+        };
         !self.same_slot.is_empty()
             && (self.same_slot.takes(self.backend, command, &plan.terms)
                 || (would_wait() && self.same_slot.shares_slot(self.frontend, command, &plan.terms)))
@@ -57,7 +59,7 @@ impl<'a> Pipeline<'a> {
             if batch.is_ordered() {
                 let share = Share::of(&self.budget);
                 let done = batch.one_by_one(self.backend).map(|answers| Done::Answer(answers, share));
-                return self.running.push_back(done.boxed());
+                return self.push(done.boxed());
             }
             return batch.0.into_iter().for_each(|(alone, terms)| self.execute(dispatcher, alone, terms));
         };
@@ -75,7 +77,7 @@ impl<'a> Pipeline<'a> {
             waited.end(answers.failure());
             Done::Answer(answers, share)
         });
-        self.running.push_back(done.boxed());
+        self.push(done.boxed());
     }
 }
 
@@ -83,6 +85,10 @@ impl SameSlotBatch {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
     #[inline]

@@ -6,6 +6,8 @@ use crate::{
         cluster::{Cluster, NEAR},
     },
     limits,
+    metrics::Operation,
+    test_support::eventually,
 };
 use tokio::time::Instant;
 
@@ -44,11 +46,104 @@ async fn a_transaction_on_several_slots_starts_each_command_after_the_last_has_e
         "MULTI; HSET far1 f v; SET far2 1; RPUSH far3 job; EXEC",
         "MULTI; SET far1 1; SET far2 1; SET far3 1; EXEC",
         "MULTI; INCR far1; INCR far1; INCR far2; INCR far3; EXEC",
-        "MULTI; GET far1; GET far2; GET far3; EXEC",
+        "MULTI; GET far1; SET far2 1; GET far3; EXEC",
         "WATCH a; MULTI; SET a 1; SET far1 1; SET far2 1; SET far3 1; EXEC",
     ] {
         runs_in_stages(&cluster, lines, &stages).await;
     }
+}
+
+#[tokio::test]
+async fn the_reads_of_a_transaction_on_several_slots_overlap() {
+    let cluster = Cluster::paused().await;
+    let reads = "MULTI; GET far1; HGET far2 f; MGET far3; EXEC";
+    runs_in_stages(&cluster, reads, &[&["far1", "far2", "far3"]]).await;
+    let reads_and_write = "MULTI; GET far1; GET far2; SET far3 1; EXEC";
+    runs_in_stages(&cluster, reads_and_write, &[&["far1", "far2"], &["far3"]]).await;
+}
+
+/// A paused cluster that keeps order only within each slot.
+async fn by_slot() -> Cluster {
+    let cluster = Cluster::paused().await;
+    cluster.frontend.live.set(&[("pipeline_order", "slot")]).unwrap();
+    cluster
+}
+
+#[tokio::test]
+async fn by_slot_a_command_waits_for_no_other_slot() {
+    let cluster = by_slot().await;
+    for lines in [
+        "HSET far1 f v; DEL far2; GET far3",
+        "GET far1; RPUSH far2 job; SET far3 1",
+        "SET near 1; INCR {far1}n; MGET far2 far3",
+        "HGET far1 f; EXPIRE far1 100; GET {far1}x; DEL far2; SET far2 1; INCR far2; INCR far3",
+        "SET {far1}a 1; RPUSH {far1}b job; INCR far2; DECR {far2}a; EVAL return 1 far3",
+        "MULTI; SET far1 1; INCR far1; SET {far1}a 2; INCR far2; GET far2; GET far3; EXEC",
+    ] {
+        runs_in_stages(&cluster, lines, &[&["far1", "far2", "far3"]]).await;
+    }
+}
+
+#[tokio::test]
+async fn by_slot_commands_without_keys_or_on_a_busy_slot_of_several_still_wait() {
+    let cluster = by_slot().await;
+    for lines in [
+        "INCR far1; PUBLISH news a; INCR far2",
+        "INCR far1; SELECT 0; INCR far2",
+        "INCR far1; MGET far1 near; INCR far2",
+        "INCR far1; MULTI; INCR far2; EXEC",
+        "MULTI; INCR near; INCR far1; EXEC; INCR far2",
+    ] {
+        runs_in_stages(&cluster, lines, &[&["far1"], &["far2"]]).await;
+    }
+}
+
+#[tokio::test]
+async fn by_slot_the_commands_of_one_slot_overlap_only_as_those_of_a_connection_do() {
+    let cluster = by_slot().await;
+    let sent = || cluster.first().peers().counters().snapshot().operations;
+    for (lines, overlap) in [
+        ("DEL far2; GET {far1}a; SET {far1}b 1; INCR far3", true),
+        ("DEL far2; HSET {far1}c f v; HSET {far1}d f v; INCR far3", true),
+        ("DEL far2; INCR {far1}a; GET {far1}b; INCR far3", false),
+        ("DEL far2; INCR {far1}a; SET {far1}b 1; INCR far3", false),
+        ("GET {far1}a; HSET {far2}c f v; HSET {far1}c f v; HSET {far3}c f v", false),
+        ("HSET {far2}c f v; GET {far1}a; HSET {far1}c f v; HSET {far3}c f v", false),
+        ("MULTI; DEL far2; SET {far1}a 1; SET {far1}b 1; INCR far3; EXEC", false),
+    ] {
+        let mut client = send(&cluster, lines).await;
+        for key in ["far1", "far2", "far3"] {
+            cluster.reached(key).await;
+        }
+        let at_first = sent();
+        ["far1", "far2", "far3"].into_iter().for_each(|key| cluster.resume(key));
+        client.until("end\r\n").await;
+        assert_eq!(sent() == at_first, overlap, "{lines}");
+    }
+}
+
+#[tokio::test]
+async fn by_slot_a_write_waits_for_a_read_that_has_to_be_repeated() {
+    let (cluster, large) = (by_slot().await, shoal_proto::types::MAX_VALUE_BYTES);
+    let mut client = Client::connect_by(&cluster.frontend, 1 << 20);
+    cluster.resume("far2");
+    client.ask(&format!("SETRANGE far2 {} x", large - 1), &format!(":{large}\r\n")).await;
+    cluster.resume("far3");
+    client.ask(&format!("SETRANGE far3 {} x", large - 1), &format!(":{large}\r\n")).await;
+    // Their values find no room behind the first command.
+    let reads = limits::RESP_OUTPUT_BYTES / large + 2;
+    let gets = || cluster.first().backend().answered(Operation::Get) as usize;
+    let each = "GET far2\r\n".repeat(reads / 2) + &"GET far3\r\n".repeat(reads / 2);
+    client.request(&format!("INCR far1\r\n{each}DEL far2\r\nDEL far3")).await;
+    eventually(|| gets() >= reads).await;
+    cluster.resume("far1");
+    client.expect(":1\r\n").await;
+    let value = format!("${large}\r\n{}x\r\n", "\0".repeat(large - 1));
+    for _ in 0..reads {
+        client.expect(&value).await;
+    }
+    client.expect(":1\r\n:1\r\n").await;
+    assert!(gets() > reads);
 }
 
 #[tokio::test]
