@@ -53,7 +53,7 @@ pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
 pub(crate) use activity::Activity;
 pub(crate) use admission::{
-    Permit,
+    Need, Permit,
     buffers::{Account, Buffers, Room},
     weight,
 };

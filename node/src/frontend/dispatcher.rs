@@ -152,8 +152,8 @@ impl Dispatcher {
         command: Command,
         options: &RequestOptions,
     ) -> Result<Reply, CoordinatorError> {
-        let Some((mut permit, waited)) = self.admit(self.weight(&command, options), options.timeout).await
-        else {
+        let work = (self.weight(&command, options), || self.need(&command, options));
+        let Some((mut permit, waited)) = self.admit(work, options.timeout).await else {
             return self.refuse(&command, options);
         };
         let answer = self.execute_admitted(command, &admission::after(waited, *options)).await;

@@ -1,22 +1,32 @@
 //! Lets each core start only as many requests as other nodes can answer in time.
 //!
 //! A pipeline gets an [allowance](Permit::allowance) from its core's `window`, and leaves its further commands unread. Single
-//! requests start at once unless the window is full. Then they queue, and their timeouts have not begun.
+//! requests start at once unless the window is full. Then they queue, and their timeouts have not begun. Work that waits for
+//! one slow owner or vnode counts in a further window, which its `needs` choose.
 //!
 //! It cannot deadlock. Only frontends ask for admission, so no node waits for the window of another. What waits for a client, such as a
 //! blocking pop, a lease or an unread reply, holds no permit. Everything else ends by its timeout. A wait for another region
 //! holds none either: it is long without any load.
 
 pub(super) mod buffers;
+mod needs;
 mod window;
 
+pub(crate) use needs::Need;
+
+use super::Coordinator;
 use crate::{limits, metrics::Metrics, runtime_config::RuntimeConfig};
+use needs::{Suspects, WINDOWS};
 use parking_lot::{Mutex, MutexGuard};
+use shoal_proto::types::Consistency;
 use std::{
     collections::BTreeMap,
     future::poll_fn,
     mem,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Poll, Waker},
     time::Duration,
 };
@@ -44,7 +54,11 @@ pub(crate) struct Admission {
 }
 
 struct CoreWindow {
-    state: Mutex<State>,
+    states: [Mutex<State>; WINDOWS],
+    /// Taken after the lock of a state, if both are.
+    suspects: Mutex<Suspects>,
+    /// Repeats [`Suspects::is_wary`], so that prompt work takes no second lock.
+    is_wary: AtomicBool,
     created: Instant,
     live: Arc<RuntimeConfig>,
     metrics: Arc<Metrics>,
@@ -60,6 +74,9 @@ struct State {
 /// A share of one core's window, until it is dropped.
 pub(crate) struct Permit {
     core: Arc<CoreWindow>,
+    need: Need,
+    /// The number of its window.
+    window: usize,
     weight: usize,
     /// When its work began.
     since: Instant,
@@ -72,14 +89,32 @@ impl Admission {
         Self { each: ThreadLocal::new(), cores, live, metrics }
     }
 
-    /// An empty share of this core's window.
+    /// An empty share of this core's usual window.
     pub(crate) fn permit(&self) -> Permit {
         let core = self.each.get_or(|| {
-            let state = State { window: Window::new(self.cores), queue: BTreeMap::new(), last_ticket: 0 };
+            let states = std::array::from_fn(|number| {
+                let window = needs::new_window(number, self.cores);
+                Mutex::new(State { window, queue: BTreeMap::new(), last_ticket: 0 })
+            });
+            let (suspects, is_wary) = Default::default();
             let (live, metrics) = (self.live.clone(), self.metrics.clone());
-            Arc::new(CoreWindow { state: Mutex::new(state), created: Instant::now(), live, metrics })
+            Arc::new(CoreWindow { states, suspects, is_wary, created: Instant::now(), live, metrics })
         });
-        Permit { core: core.clone(), weight: 0, since: core.created, ticket: None }
+        Permit {
+            core: core.clone(),
+            need: Need::Nothing,
+            window: 0,
+            weight: 0,
+            since: core.created,
+            ticket: None,
+        }
+    }
+}
+
+impl Coordinator {
+    /// What a request for `key` at `level` may wait for.
+    pub(crate) fn need(&self, key: &[u8], level: Consistency, is_atomic: bool) -> Need {
+        Need::of(&self.cluster.glance(), key, level, is_atomic)
     }
 }
 
@@ -88,9 +123,9 @@ impl CoreWindow {
         self.live.request_timeout() / TARGET_PART
     }
 
-    /// The state as of `now`.
-    fn aged(&self, now: Instant) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock();
+    /// The state of a window as of `now`.
+    fn aged(&self, window: usize, now: Instant) -> MutexGuard<'_, State> {
+        let mut state = self.states[window].lock();
         state.window.age(now - self.created, self.target());
         state
     }
@@ -109,26 +144,51 @@ impl State {
 }
 
 impl Permit {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.core.states[self.window].lock()
+    }
+
+    /// Chooses the window of the next work. Its `need` is asked for only if work has lately been late.
+    #[inline]
+    pub(crate) fn choose(&mut self, need: impl FnOnce() -> Need) {
+        let (need, window) = if self.core.is_wary.load(Relaxed) {
+            let need = need();
+            (need, self.core.suspects.lock().window_of(need))
+        } else {
+            (Need::Nothing, 0)
+        };
+        if window != self.window {
+            self.hold(0);
+        }
+        (self.need, self.window) = (need, window);
+    }
+
+    /// Notes that its work is on several vnodes, so that its time tells of none of them.
+    #[inline]
+    pub(crate) fn spread(&mut self) {
+        self.need = Need::Nothing;
+    }
+
     /// How much its pipeline may have under way.
     pub(crate) fn allowance(&self) -> usize {
-        self.core.aged(Instant::now()).window.allowance(self.weight)
+        self.core.aged(self.window, Instant::now()).window.allowance(self.weight)
     }
 
     /// Whether a request has to [queue](Self::queue).
     pub(crate) fn is_window_full(&self) -> bool {
-        self.core.state.lock().window.is_full()
+        self.state().window.is_full()
     }
 
     /// Waits for another share of the same window, behind those that have asked before.
     pub(crate) fn queue(&self, weight: usize) -> impl Future<Output = Self> + Send + use<> {
-        let mut state = self.core.state.lock();
+        let mut state = self.state();
         state.last_ticket += 1;
         let ticket = state.last_ticket;
         state.queue.insert(ticket, (weight, Waker::noop().clone()));
         state.admit_queued();
-        let mut permit = Self { core: self.core.clone(), weight, since: self.since, ticket: Some(ticket) };
+        let mut permit = Self { core: self.core.clone(), weight, ticket: Some(ticket), ..*self };
         async move {
-            let admitted = poll_fn(|context| match permit.core.state.lock().queue.get_mut(&ticket) {
+            let admitted = poll_fn(|context| match permit.state().queue.get_mut(&ticket) {
                 Some((_, waker)) => {
                     waker.clone_from(context.waker());
                     Poll::Pending
@@ -148,7 +208,7 @@ impl Permit {
             if self.weight == 0 {
                 self.since = Instant::now();
             }
-            let mut state = self.core.state.lock();
+            let mut state = self.core.states[self.window].lock();
             state.window.under_way = state.window.under_way + weight - mem::replace(&mut self.weight, weight);
             state.admit_queued();
         }
@@ -158,9 +218,14 @@ impl Permit {
     #[inline]
     pub(crate) fn finish(&mut self, requests: usize) {
         if self.weight > 0 {
-            let now = Instant::now();
-            let mut state = self.core.aged(now);
-            state.window.finish(mem::take(&mut self.weight), now - self.since, self.core.target());
+            let (core, now) = (&self.core, Instant::now());
+            let (mut state, took, target) = (core.aged(self.window, now), now - self.since, core.target());
+            state.window.finish(mem::take(&mut self.weight), took, target);
+            if took > target || core.is_wary.load(Relaxed) {
+                let mut suspects = core.suspects.lock();
+                suspects.finish(self.need, (now - core.created, took), target, !state.queue.is_empty());
+                core.is_wary.store(suspects.is_wary(), Relaxed);
+            }
             state.admit_queued();
             if state.window.is_crowded() {
                 self.core.metrics.throttled_requests.inc_by(requests as u64);
@@ -171,7 +236,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if self.ticket.is_none_or(|ticket| self.core.state.lock().queue.remove(&ticket).is_none()) {
+        if self.ticket.is_none_or(|ticket| self.state().queue.remove(&ticket).is_none()) {
             self.hold(0);
         }
     }
@@ -195,7 +260,7 @@ mod tests {
         assert!((&mut fourth).now_or_never().is_none());
         drop(third.await);
         drop(fourth.await);
-        assert_eq!(running.core.state.lock().window.under_way, 0);
+        assert_eq!(running.state().window.under_way, 0);
         assert_eq!(admission.metrics.throttled_requests.get(), 1);
     }
 }

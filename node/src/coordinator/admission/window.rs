@@ -15,7 +15,8 @@ const PARTS: usize = 4;
 
 /// Work is late after so many target times.
 const LATE: u32 = 4;
-const LOWEST_FLOOR: usize = INITIAL_WINDOW / 16;
+/// The floor sinks to one part in so many of its height.
+const LOWEST_PART: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -24,14 +25,15 @@ pub(super) struct Window {
     finished: f64,
     aged_at: Duration,
     floor: usize,
+    highest_floor: usize,
     largest: usize,
 }
 
 impl Window {
-    /// The window of one of so many `cores`.
-    pub(super) fn new(cores: usize) -> Self {
-        let largest = (NODE_WINDOW / cores).max(CORE_WINDOW);
-        Self { under_way: 0, finished: 0.0, aged_at: Duration::ZERO, floor: INITIAL_WINDOW, largest }
+    /// One of so many `parts` of a window, on one of so many `cores`.
+    pub(super) fn new(cores: usize, parts: usize) -> Self {
+        let (floor, largest) = (INITIAL_WINDOW / parts, (NODE_WINDOW / cores).max(CORE_WINDOW) / parts);
+        Self { under_way: 0, finished: 0.0, aged_at: Duration::ZERO, floor, highest_floor: floor, largest }
     }
 
     /// Lets time pass. It counts from any fixed instant.
@@ -43,9 +45,10 @@ impl Window {
     pub(super) fn finish(&mut self, weight: usize, took: Duration, target: Duration) {
         let step = weight.div_ceil(2);
         let floor = if took > LATE * target { self.floor.saturating_sub(step) } else { self.floor + step };
-        self.floor = floor.clamp(LOWEST_FLOOR, INITIAL_WINDOW);
+        self.floor = floor.clamp(self.highest_floor / LOWEST_PART, self.highest_floor);
         self.under_way -= weight;
-        self.finished = (self.finished + weight as f64 / MEMORY).min((self.largest - INITIAL_WINDOW) as f64);
+        self.finished =
+            (self.finished + weight as f64 / MEMORY).min((self.largest - self.highest_floor) as f64);
     }
 
     /// How much a pipeline may have under way, with what it `holds` already.
@@ -94,7 +97,7 @@ mod tests {
     #[test]
     fn a_flood_waits_about_the_target_time_whatever_its_commands_cost() {
         for (pipelines, micros) in [(30, 5), (300, 5), (30, 50), (300, 50)] {
-            let (mut window, cost) = (Window::new(1), Duration::from_micros(micros));
+            let (mut window, cost) = (Window::new(1, 1), Duration::from_micros(micros));
             let (longest, shares) = flood(&mut window, pipelines, cost);
             let most = TARGET + cost * (INITIAL_WINDOW + pipelines) as u32;
             assert!((TARGET / 2..most).contains(&longest), "{longest:?} for {pipelines} at {cost:?}");
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn the_floor_sinks_under_costly_commands_and_rises_after_them() {
-        let (mut window, cost) = (Window::new(1), Duration::from_millis(2));
+        let (mut window, cost) = (Window::new(1, 1), Duration::from_millis(2));
         flood(&mut window, 30, cost);
         assert!(cost * (window.under_way as u32) < 2 * LATE * TARGET, "{window:?}");
         window.under_way = 0;
@@ -115,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_burst_after_a_rest_meets_the_floor() {
-        let mut window = Window::new(1);
+        let mut window = Window::new(1, 1);
         flood(&mut window, 1, Duration::from_micros(1));
         assert_eq!((window.size(), window.is_crowded()), (NODE_WINDOW, false));
         window.age(window.aged_at + 5 * TARGET, TARGET);

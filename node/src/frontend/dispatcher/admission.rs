@@ -2,7 +2,7 @@
 
 use super::Dispatcher;
 use crate::{
-    coordinator::{Buffers, CoordinatorError, Permit, RequestOptions, weight},
+    coordinator::{Buffers, CoordinatorError, Need, Permit, RequestOptions, weight},
     frontend::{Backend as _, Command, Reply, dispatcher::Subject},
     limits,
 };
@@ -27,13 +27,30 @@ impl Dispatcher {
         if self.level(command, options) == Some(Consistency::EachQuorum) { 0 } else { command.weight() }
     }
 
+    /// What `command` may wait for.
+    pub(in crate::frontend) fn need(&self, command: &Command, options: &RequestOptions) -> Need {
+        let Some((key, level)) = command.key().zip(self.level(command, options)) else {
+            return Need::Nothing;
+        };
+        match command {
+            Command::Perform(program, _) => {
+                let level = self.coordinator.beyond_quorum(program, options).unwrap_or(level);
+                self.coordinator.need(key.as_bytes(), level, true)
+            }
+            _ => self.coordinator.need(key.as_bytes(), level, false),
+        }
+    }
+
     /// Waits for room for half of the caller's own `patience`, and at most for `request_timeout`. Also returns how long that took.
     pub(super) async fn admit(
         &self,
-        weight: usize,
+        (weight, need): (usize, impl FnOnce() -> Need),
         patience: Option<Duration>,
     ) -> Option<(Permit, Duration)> {
         let mut permit = self.coordinator.admission.permit();
+        if weight > 0 {
+            permit.choose(need);
+        }
         if weight == 0 || !permit.is_window_full() {
             permit.hold(weight);
             return Some((permit, Duration::ZERO));

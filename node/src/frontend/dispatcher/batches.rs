@@ -97,7 +97,8 @@ impl Dispatcher {
                 let next = &commands.as_slice()[..expected];
                 let weight = next.iter().map(|(_, command, options)| weight(dispatcher, command, options)).sum();
                 let patience = next.iter().filter_map(|(_, _, options)| options.timeout).min();
-                let Some((mut permit, waited)) = dispatcher.admit(weight, patience).await else {
+                let need = || next.iter().map(|(_, command, options)| dispatcher.need(command, options)).max().unwrap_or_default();
+                let Some((mut permit, waited)) = dispatcher.admit((weight, need), patience).await else {
                     for (place, command, options) in commands {
                         yield (place, dispatcher.refuse(&command, &options));
                     }
@@ -129,6 +130,9 @@ impl Dispatcher {
                         else => break,
                     };
                     yield answered;
+                }
+                if expected > 1 {
+                    permit.spread();
                 }
                 permit.finish(expected);
             }

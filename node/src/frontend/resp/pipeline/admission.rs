@@ -1,8 +1,10 @@
 //! A pipeline's share of the work that its core may have under way.
+//!
+//! The first command after a rest chooses the window. Those behind it stay within the allowance there, and so fill no window.
 
 use super::{Done, Pipeline};
 use crate::{
-    coordinator::{Permit, weight},
+    coordinator::{Need, Permit, weight},
     frontend::{Command, Dispatcher, resp::plan::Plan},
     limits,
 };
@@ -28,10 +30,24 @@ impl Admission {
         Self { permit: dispatcher.map(|it| it.coordinator.admission.permit()), ..Self::default() }
     }
 
+    /// Chooses the window by the first command.
+    #[inline]
+    pub(super) fn choose(&mut self, need: impl FnOnce() -> Need) {
+        if let Some(permit) = &mut self.permit {
+            permit.choose(need);
+            self.allowance = OnceCell::new();
+        }
+    }
+
     /// All `commands` that were under way have ended.
     #[inline]
     pub(super) fn finish(&mut self, commands: usize) {
-        self.permit.iter_mut().for_each(|permit| permit.finish(commands));
+        if let Some(permit) = &mut self.permit {
+            if self.atomic > 1 {
+                permit.spread();
+            }
+            permit.finish(commands);
+        }
         (self.atomic, self.is_exempt) = (0, false);
     }
 }
@@ -48,8 +64,15 @@ impl Pipeline<'_> {
     /// Queues for room if the window is full, and says whether it does. Reads pass, because this node's copy may answer them.
     #[inline]
     pub(in crate::frontend::resp) fn queues_for(&mut self, plan: &Plan) -> bool {
-        let Admission { permit: Some(permit), reserved: None, .. } = &self.admission else { return false };
-        if !self.is_empty() || plan.commands().iter().all(Command::is_read) || !permit.is_window_full() {
+        let Some(dispatcher) =
+            self.frontend.dispatcher.as_ref().filter(|_| self.is_empty() && !self.has_reserved())
+        else {
+            return false;
+        };
+        let needs = plan.commands().iter().map(|command| dispatcher.need(command, &plan.terms.options));
+        self.admission.choose(|| needs.max().unwrap_or_default());
+        let Some(permit) = &self.admission.permit else { return false };
+        if plan.commands().iter().all(Command::is_read) || !permit.is_window_full() {
             return false;
         }
         let weight: usize = plan.commands().iter().map(Command::weight).sum();

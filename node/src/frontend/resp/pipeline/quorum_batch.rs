@@ -9,7 +9,7 @@ use super::{
     overlap::Overlap,
 };
 use crate::{
-    coordinator::{Batch, CoordinatorError, Elements, Ending, Job, Kind, Located, RequestOptions},
+    coordinator::{Batch, CoordinatorError, Elements, Ending, Job, Kind, Located, Need, RequestOptions},
     frontend::{
         Command, Dispatcher,
         error_map::resp_error_with_names,
@@ -225,6 +225,9 @@ impl<'a> Pipeline<'a> {
             self.note_slot_of_read(key);
             self.bytes += key.len();
         }
+        if self.running.is_empty() {
+            self.admission.choose(|| batch.need());
+        }
         self.admitted += keys.len();
         self.keys.note_mget();
         self.quorum_batch = Some(batch);
@@ -275,6 +278,9 @@ impl<'a> Pipeline<'a> {
         add(&mut batch.requests);
         let number = batch.commands.len();
         let was_open = batch.requests.waits_for(number);
+        if number == 0 && self.running.is_empty() {
+            self.admission.choose(|| batch.need());
+        }
         if was_open {
             self.admission.is_exempt |= batch.requests.level(number) == Consistency::EachQuorum;
             let used = match batch.requests.level(number) {
@@ -322,6 +328,20 @@ impl QuorumBatch<'_> {
     #[inline]
     fn bytes(&self) -> usize {
         self.requests.bytes() + self.hits.replies.len()
+    }
+
+    /// What its requests may wait for.
+    fn need(&self) -> Need {
+        let requests = &self.requests;
+        let each = (0..requests.len()).map(|number| {
+            let is_atomic = requests.kind(number).operation() == Operation::Atomic;
+            self.dispatcher.coordinator.need(
+                requests.key(number).as_bytes(),
+                requests.level(number),
+                is_atomic,
+            )
+        });
+        each.max().unwrap_or_default()
     }
 
     /// Whether one more command may join it.

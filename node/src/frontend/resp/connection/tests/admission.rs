@@ -1,19 +1,19 @@
 //! Connections of a node that has much under way.
 
 use crate::{
-    coordinator::{CoordinatorError, Permit, RequestOptions},
+    coordinator::{CoordinatorError, Need, Permit, RequestOptions},
     frontend::{
         Command,
         resp::testing::{
             client::{Client, within},
-            cluster::Cluster,
+            cluster::{Cluster, NEAR},
         },
     },
     limits::{INITIAL_WINDOW, NODE_WINDOW, RESP_CHUNK_BYTES},
     test_support::eventually,
 };
 use futures::StreamExt as _;
-use shoal_proto::types::Key;
+use shoal_proto::types::{Consistency, Key};
 use std::time::Duration;
 
 /// Takes so much of the window, as other clients would.
@@ -52,6 +52,55 @@ async fn a_full_window_queues_a_write_and_lets_reads_and_operators_pass() {
     assert_eq!(cluster.atomic_operations(), 0);
     drop(others);
     writer.expect(":1\r\n").await;
+}
+
+/// Has work with this `need` end late, twice: the first time makes the core look at needs.
+async fn be_late(cluster: &Cluster, need: Need) {
+    let live = &cluster.frontend.live;
+    let timeout = format!("{}ms", live.request_timeout().as_millis());
+    live.set(&[("request_timeout", "1ms")]).unwrap();
+    for _ in 0..2 {
+        let mut permit = occupy(cluster, 0);
+        permit.choose(|| need);
+        permit.hold(1);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        permit.finish(1);
+    }
+    live.set(&[("request_timeout", &timeout)]).unwrap();
+}
+
+#[tokio::test]
+async fn work_that_waits_for_one_owner_or_vnode_is_bounded_and_leaves_others_their_window() {
+    const CLIENTS: usize = 40;
+    let keys = String::from_iter((0..100).map(|number| format!(" {{far1}}{number}")));
+    for (line, level, is_atomic, is_bounded) in [
+        ("EVAL return 1 far1".to_owned(), Consistency::Quorum, true, true),
+        (format!("CL ALL DEL{keys}"), Consistency::All, false, true),
+        (format!("MGET{keys}"), Consistency::All, false, false),
+    ] {
+        let cluster = Cluster::start(3, &["far1"]).await;
+        let dispatcher = cluster.frontend.dispatcher.as_ref().unwrap();
+        be_late(&cluster, dispatcher.coordinator.need(b"far1", level, is_atomic)).await;
+        let allowance = occupy(&cluster, 0).allowance();
+        cluster.pause();
+        cluster.resume(NEAR);
+        let mut clients = [(); CLIENTS].map(|()| Client::connect_by(&cluster.frontend, 1 << 20));
+        for client in &mut clients {
+            client.ask(&format!("CL {level}"), "+OK\r\n").await;
+            client.request(&format!("{line}\r\nPING")).await;
+        }
+        eventually(|| cluster.frontend.counters.commands() as usize >= 2 * CLIENTS).await;
+        assert_eq!(occupy(&cluster, 0).allowance(), allowance, "{line:.20}");
+        Client::connect(&cluster.frontend).ask("INCR near", ":1\r\n").await;
+        let delete = Command::Delete(Key::new(NEAR).unwrap());
+        within(dispatcher.execute(delete, &RequestOptions::default())).await.unwrap();
+        // A client that queues has not parsed its `PING`.
+        assert_eq!((cluster.frontend.counters.commands() as usize) < 3 * CLIENTS, is_bounded, "{line:.20}");
+        cluster.resume("far1");
+        for client in &mut clients {
+            client.until("+PONG\r\n").await;
+        }
+    }
 }
 
 #[tokio::test]
