@@ -276,6 +276,9 @@ pub(crate) const RESP_SLICE_ITEMS: usize = 8_192;
 pub const RESP_PIECES: usize = 72;
 /// Bytes of replies that the socket is given at once. Each further call for a large value wakes its client again.
 pub(crate) const RESP_WRITE_BYTES: usize = RESP_PIECES * 16 * 1024;
+/// A socket takes no further bytes while so many wait in it unsent. Those in flight do not count, so a long path stays full.
+#[cfg(all(not(madsim), target_os = "linux"))]
+pub(crate) const SOCKET_UNSENT_BYTES: u32 = 64 * 1024;
 /// Room made for every read from a RESP connection.
 pub const RESP_READ_BYTES: usize = 16 * 1024;
 /// How long a client may take over a request it has begun, and leave a reply unread, before its connection is closed.

@@ -556,6 +556,15 @@ async fn take_backlog(listener: &TcpListener) -> Vec<io::Result<(TcpStream, Sock
     waiting.take_until(tokio::time::sleep(std::time::Duration::from_millis(2))).collect().await
 }
 
+/// Keeps replies in the node's own buffers, which are counted, until they can leave. A container is charged for sockets too.
+#[cfg(all(not(madsim), target_os = "linux"))]
+fn bound_unsent(stream: &TcpStream) {
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(limits::SOCKET_UNSENT_BYTES);
+}
+
+#[cfg(not(all(not(madsim), target_os = "linux")))]
+fn bound_unsent(_: &TcpStream) {}
+
 /// Has the operating system ask after a client that is silent for `time`, as often as Redis does.
 #[cfg(not(madsim))]
 fn keep_alive(stream: &TcpStream, time: Option<std::time::Duration>) {

@@ -1,7 +1,7 @@
 //! One way into the node for all frontends: a connection is accepted, moves to a core, shakes hands where the frontend has TLS, and
 //! is handed on.
 
-use super::{Core, handshakes::Handshakes, has_files_for, take_backlog};
+use super::{Core, bound_unsent, handshakes::Handshakes, has_files_for, take_backlog};
 use crate::{
     cores::{pauses::Pauses, permits::Permit},
     limits,
@@ -126,6 +126,7 @@ pub(super) async fn accept<A: Adopter>(
             continue;
         }
         let _ = stream.set_nodelay(true);
+        bound_unsent(&stream);
         let least_loaded = branches.iter_mut().min_by_key(|branch| branch.adopter.load());
         let Branch { core, adopter, accepted } = least_loaded.expect("a node has a core");
         let stream = match core.take_over(stream) {

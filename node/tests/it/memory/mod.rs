@@ -8,4 +8,6 @@ mod nothing_returns;
 mod resident_memory;
 mod room;
 mod second_copies;
+#[cfg(target_os = "linux")]
+mod sockets;
 mod sole_copies;
