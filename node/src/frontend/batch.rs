@@ -31,7 +31,10 @@ pub(in crate::frontend) async fn execute_all(
             Err(error) => Ok(Err(error)),
         };
         match begun {
-            Ok(answer) => answers.push(Some(room.admit(answer))),
+            Ok(answer) => {
+                answers.push(Some(room.admit(answer)));
+                dispatcher.keep_replies(value_bytes - room.left);
+            }
             Err((command, options)) => {
                 answers.push(None);
                 waiting.push((index, command, options));
@@ -42,6 +45,7 @@ pub(in crate::frontend) async fn execute_all(
     let mut running = pin!(dispatcher.execute_each(waiting));
     while let Some((index, answer)) = running.next().await {
         answers[index] = Some(room.admit(answer));
+        dispatcher.keep_replies(value_bytes - room.left);
     }
     answers.into_iter().flatten().collect()
 }

@@ -3,6 +3,7 @@
 mod admission;
 mod batches;
 mod logging;
+mod replies;
 
 pub(super) use logging::Subject;
 
@@ -23,6 +24,7 @@ use futures::{
     future::{BoxFuture, join_all},
     stream::{BoxStream, StreamExt as _},
 };
+use replies::Unencoded;
 use shoal_commands::program::Call;
 use shoal_proto::types::{
     Consistency, Databases, Key, Keyspace, OperationNumber, Output, Program, UnixMicros, UnixMillis, Value,
@@ -45,13 +47,15 @@ pub struct Dispatcher {
     elements: Elements,
     /// Whose requests it logs. The RESP frontend names none, and logs what it waits for under the names of its own commands.
     caller: Option<Arc<Caller>>,
+    /// What that caller is charged for.
+    unencoded: Option<Arc<Unencoded>>,
 }
 
 impl Dispatcher {
     /// A way to `coordinator` that counts in `requests`.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, requests: FrontendRequests) -> Self {
-        Self { coordinator, requests, elements: Elements::All, caller: None }
+        Self { coordinator, requests, elements: Elements::All, caller: None, unencoded: None }
     }
 
     /// The same for a frontend whose plain reads tell no more of a collection than its type and its expiry.
@@ -190,7 +194,7 @@ impl Dispatcher {
         if let Some(subject) = subject {
             self.log_ended(subject, took, &answer);
         }
-        answer
+        self.hand_out(answer)
     }
 
     /// Runs atomic operations side by side. Returns their results, the outcomes of those at ALL by their places, and the time since
@@ -582,8 +586,15 @@ impl Backend for Dispatcher {
         if self.monitored_caller().is_some() {
             return false;
         }
-        let shown = self.coordinator.show_part((key, field), level, now, look);
-        shown.map(|level| self.count_shown(key, level, tally)).is_some()
+        // A value that finds no room is refused where the read becomes a command.
+        let mut has_room = true;
+        let shown = self.coordinator.show_part((key, field), level, now, &mut |info, pieces| {
+            has_room = self.may_show(info.len);
+            if has_room {
+                look(info, pieces);
+            }
+        });
+        shown.filter(|_| has_room).map(|level| self.count_shown(key, level, tally)).is_some()
     }
 
     fn try_set(
@@ -650,7 +661,7 @@ impl Backend for Dispatcher {
             return Err(command);
         };
         self.weigh_reply(&answer, || command.key().cloned());
-        Ok(answer)
+        Ok(self.hand_out(answer))
     }
 
     fn conclude(&self, tally: &mut Tally) {

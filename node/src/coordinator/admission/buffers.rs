@@ -104,13 +104,19 @@ impl Buffers {
 
     /// Checks whether these may hold so many more `bytes`. A small request or reply always passes.
     pub(crate) fn check(&self, bytes: usize) -> Result<(), CoordinatorError> {
+        self.check_growth(0, bytes)
+    }
+
+    /// The same for a request or reply of which some bytes are `counted` already.
+    #[inline]
+    pub(crate) fn check_growth(&self, counted: usize, bytes: usize) -> Result<(), CoordinatorError> {
         let Counts { resp, others, .. } = &*self.0;
         let limit = || match self.client_memory() {
             // "No limit" holds only for RESP.
             usize::MAX => limits::HTTP_BUFFER_BYTES,
             budget => left_by(resp, budget.max(limits::LEAST_BUFFER_BYTES)),
         };
-        if bytes <= limits::SMALL_BODY_BYTES || others.bytes() + bytes <= limit() {
+        if bytes <= limits::SMALL_BODY_BYTES || others.bytes() + (bytes - counted) <= limit() {
             return Ok(());
         }
         Err(CoordinatorError::Overloaded("too many large bodies are being received or sent"))

@@ -6,7 +6,7 @@ use crate::{
     frontend::{Backend as _, Command, Reply, dispatcher::Subject},
     limits,
 };
-use shoal_proto::types::{Consistency, Value};
+use shoal_proto::types::Consistency;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -64,18 +64,6 @@ impl Dispatcher {
 
     pub(in crate::frontend) fn buffers(&self) -> &Buffers {
         &self.coordinator.buffers
-    }
-
-    /// Refuses a read whose large result finds no room in the buffers.
-    pub(in crate::frontend) fn fit(&self, reply: Reply) -> Result<Reply, CoordinatorError> {
-        let bytes = match &reply {
-            Reply::Value(read) => {
-                read.value.as_ref().filter(|it| it.collection().is_none()).map_or(0, Value::size)
-            }
-            Reply::Queried(read) => read.output.bytes(),
-            _ => 0,
-        };
-        self.buffers().check(bytes).map(|()| reply)
     }
 
     /// Counts and logs a command that was not admitted.

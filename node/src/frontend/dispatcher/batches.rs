@@ -160,7 +160,7 @@ impl Dispatcher {
             Kind::Exists | Kind::Expire => batch.existed(number).map(Reply::Touched),
         };
         self.weigh_reply(&answer, || Some(batch.key(number)));
-        answer
+        self.hand_out(answer)
     }
 
     /// Counts all requests of a batch, which have ended.

@@ -65,7 +65,11 @@ impl Subject {
 impl Dispatcher {
     /// A dispatcher whose requests are logged under one caller.
     pub(in crate::frontend) fn for_caller(&self, address: Arc<str>, user: &str, name: &[u8]) -> Self {
-        Self { caller: Some(Caller::new(self.requests.protocol(), address, user, name)), ..self.clone() }
+        Self {
+            caller: Some(Caller::new(self.requests.protocol(), address, user, name)),
+            unencoded: Some(Arc::new(super::Unencoded::new(self.buffers().clone()))),
+            ..self.clone()
+        }
     }
 
     #[inline]
@@ -180,7 +184,7 @@ impl Dispatcher {
     }
 }
 
-fn reply_bytes(reply: &Reply) -> usize {
+pub(super) fn reply_bytes(reply: &Reply) -> usize {
     match reply {
         Reply::Value(found) => found.value.as_ref().map_or(0, Value::size),
         Reply::Leased(reply) if let LeaseReply::Read { found, .. } = &**reply => {

@@ -91,7 +91,9 @@ impl Worker for Caller {
             return Begun::Done(kv::OperationResult { id, result: Some(failure) });
         }
         let options = self.dispatcher.options_of(Some(&self.identity), [&command], options);
-        match self.dispatcher.try_execute(command, &options, now, &mut self.tally) {
+        let tried = self.dispatcher.try_execute(command, &options, now, &mut self.tally);
+        self.dispatcher.release_replies();
+        match tried {
             Ok(answer) => Begun::Done(session::tell(visit, translate::result(id, answer))),
             Err(command) => Begun::Waiting(Waiting { id, visit, command, options }),
         }
@@ -118,7 +120,7 @@ impl Worker for Caller {
         let dispatcher = self.dispatcher.clone();
         let told = self.dispatcher.execute_each(commands).map(move |(place, answer)| {
             let (id, visit, key) = &mut asked[place];
-            let answer = answer.and_then(|it| dispatcher.fit(it));
+            dispatcher.release_replies();
             session::tell(visit.take(), batch::result(&dispatcher, *id, answer, key.as_ref()))
         });
         told.boxed()

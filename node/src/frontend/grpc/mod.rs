@@ -147,7 +147,7 @@ impl GrpcFrontend {
         self.admit([&command])?;
         let options = self.dispatcher.options_of(self.checked.as_ref(), [&command], options);
         match self.dispatcher.try_execute_one(command, &options) {
-            Ok(answer) => Ok(answer.and_then(|it| self.dispatcher.fit(it))),
+            Ok(answer) => Ok(answer),
             Err(command) => {
                 let key = command.key().cloned();
                 let running =
@@ -157,7 +157,7 @@ impl GrpcFrontend {
                         &error,
                         &self.dispatcher.missing(&error, key.as_ref()),
                     )),
-                    answer => Ok(answer.and_then(|it| self.dispatcher.fit(it))),
+                    answer => Ok(answer),
                 }
             }
         }
@@ -178,8 +178,7 @@ impl GrpcFrontend {
         let running = self.dispatcher.spawn("grpc", async move |dispatcher| {
             execute_all(&dispatcher, operations, limits::BATCH_VALUE_BYTES, &mut dispatcher.tally()).await
         });
-        let answers = running.await.map_err(|_| Status::internal("the request was aborted"))?;
-        Ok(answers.into_iter().map(|answer| self.dispatcher.fit(answer?)).collect())
+        running.await.map_err(|_| Status::internal("the request was aborted"))
     }
 }
 

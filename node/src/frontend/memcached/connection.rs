@@ -220,6 +220,7 @@ impl<'a> Connection<'a> {
                 return Next::End(Ending::Killed);
             }
             let next = if is_binary { self.answer_packets().await } else { self.answer_lines().await };
+            self.dispatcher.release_replies();
             if let Some(next) = next {
                 return next;
             }

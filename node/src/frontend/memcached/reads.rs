@@ -135,6 +135,7 @@ impl Connection<'_> {
         let mut running = pin!(dispatcher.execute_each(waiting));
         while let Some((place, answer)) = running.next().await {
             answers[place] = admit(answer.map_err(|error| Fault::naming(dispatcher, error, key(place))));
+            dispatcher.keep_replies(limits::BATCH_VALUE_BYTES);
         }
         let answers = Vec::from_iter(answers.into_iter().map_while(|answer| answer));
         self.pace.went(asked, answers.len());

@@ -3,6 +3,9 @@
 mod eviction;
 mod flash;
 mod full_nodes;
+// Elsewhere a socket may take a whole reply.
+#[cfg(target_os = "linux")]
+mod large_replies;
 mod namespaces;
 mod nothing_returns;
 mod resident_memory;

@@ -119,6 +119,7 @@ impl Cache {
                 running.await.map_err(|_| aborted())?
             }
         };
+        self.dispatcher.release_replies();
         key.iter().for_each(|key| session.note(key, &answer));
         answer.map_err(|error| problem(&error).adding(&self.dispatcher.missing(&error, key.as_ref())))
     }
@@ -158,6 +159,7 @@ impl Cache {
             .collect();
         let running = self.dispatcher.spawn("http", async move |it| many::run(&it, commands).await);
         let answers = running.await.map_err(|_| aborted())?;
+        self.dispatcher.release_replies();
         answers.iter().for_each(|(key, answer)| session.note(key, answer));
         Ok(answers)
     }
