@@ -33,7 +33,7 @@ impl NodeFacts {
     }
 
     pub(super) fn own_vitals(&self) -> Vitals {
-        let Parts { peers, live, shared_settings, .. } = &self.parts;
+        let Parts { peers, live, shared_settings, resp, .. } = &self.parts;
         let live = live.all().into_iter().filter(|(name, _)| SHARED_SETTINGS.contains(name));
         let settings =
             shared_settings.iter().cloned().chain(live).map(|(name, value)| (name.into(), value)).collect();
@@ -60,7 +60,7 @@ impl NodeFacts {
             restarts: pulse.incidents.restarts(),
             proxied,
             settings,
-            refused_commands: self.parts.resp.refusals.recent(),
+            refused_commands: resp.refusals.recent().into_iter().chain(resp.order_waits.recent()).collect(),
         }
     }
 }

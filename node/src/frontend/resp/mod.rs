@@ -144,6 +144,7 @@ pub struct RespCounters {
     blocked: AtomicU64,
     pub(crate) refusals: stats::refusals::Refusals,
     pub(crate) dotnet_hosts: stats::dotnet::DotnetHosts,
+    pub(crate) order_waits: stats::order_waits::OrderWaits,
 }
 
 impl RespCounters {

@@ -183,6 +183,14 @@ impl<'a> Pipeline<'a> {
                     || self.slots_admit(plan, Overlap::only_reads_with)))
     }
 
+    /// Whether `plan`, which was not admitted, would probably start if order were kept only within each slot.
+    pub(super) fn waits_for_other_keys(&self, plan: &Plan) -> bool {
+        !self.orders_by_slot()
+            && !self.is_empty()
+            && self.has_room(plan.commands().len())
+            && plan.commands().iter().all(|it| self.is_free(plan, it))
+    }
+
     /// Whether the keys under way admit this `command` of `plan`.
     #[inline]
     fn is_free(&self, plan: &Plan, command: &Command) -> bool {

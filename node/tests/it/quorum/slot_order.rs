@@ -5,7 +5,7 @@ use crate::{
     protocols::databases::{ask, check},
     support::{
         cluster::{self, eventually},
-        raw::Raw,
+        raw::{Raw, http_get},
     },
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -115,4 +115,25 @@ async fn every_owner_has_a_value_before_the_command_of_its_slot_that_tells_of_it
             assert_eq!(copies(&cluster, &format!("{{{tag}}}job")), 3, "case {case}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_diagnosis_names_the_setting_once_a_connection_has_waited_long_for_its_order() {
+    let cluster = start(3).await;
+    let mut client = cluster.connect(0).await;
+    let is_named =
+        async || http_get(cluster.http(1), "/cluster.json").await.1.contains("pipeline_order slot");
+    let commands = Vec::from_iter((0..200).map(|n| format!("INCR a{n}; SADD b{n} x"))).join("; ");
+    check(&mut client, "CONFIG SET pipeline_order slot", "OK").await;
+    ask(&mut client, &commands).await;
+    assert!(!is_named().await);
+    check(&mut client, "CONFIG SET pipeline_order connection", "OK").await;
+    let mut repeats = 0;
+    eventually("the setting is named", async || {
+        // Longer and longer, however quick the machine is.
+        repeats += 1;
+        ask(&mut client, &vec![&*commands; repeats].join("; ")).await;
+        is_named().await
+    })
+    .await;
 }

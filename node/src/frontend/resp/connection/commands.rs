@@ -175,6 +175,8 @@ impl Connection<'_> {
             self.pipeline.end_batches(dispatcher);
         }
         self.pipeline.conclude();
+        let waiting = (self.waiting.as_ref(), received > 0);
+        self.order.note_waiting((self.frontend, &self.session), &self.pipeline, waiting);
         if let Some(meter) = &mut self.meter {
             meter.end(self.pipeline.len(), self.waiting.is_some());
         }

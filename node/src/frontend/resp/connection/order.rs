@@ -7,7 +7,7 @@ use crate::{
         order::Written,
         resp::{
             RespFrontend, blocking, command::Prepared, pipeline::Pipeline, plan::Plan, session::Session,
-            transaction::Phase,
+            stats::order_waits::Backlog, transaction::Phase,
         },
     },
     pubsub::Interest,
@@ -18,6 +18,7 @@ use shoal_commands::table::{
     flags::{MAY_WRITE, PUBSUB},
 };
 use shoal_proto::types::Key;
+use tokio::time::Instant;
 
 /// What the next command of a connection may have to wait for, and has waited for.
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub(super) struct Order {
     written_slots: Option<WrittenSlots>,
     /// It has to wait for the owners of earlier writes, and is deferred for that.
     pub(super) follows_writes: bool,
+    backlog: Backlog,
     /// It has let blocked clients try first.
     has_yielded: bool,
     /// It has told the other nodes of its subscription.
@@ -41,6 +43,28 @@ impl Order {
         if by_slot != pipeline.orders_by_slot() && pipeline.is_empty() && frontend.dispatcher.is_some() {
             pipeline.order_by_slot(by_slot);
             self.written_slots = None;
+        }
+    }
+
+    /// Notes what a turn has left `waiting`, which `is_new` unless the last turn has left it too.
+    #[inline]
+    pub(super) fn note_waiting(
+        &mut self,
+        (frontend, session): (&RespFrontend, &Session),
+        pipeline: &Pipeline<'_>,
+        (waiting, is_new): (Option<&Prepared>, bool),
+    ) {
+        match waiting {
+            None => self.backlog = Backlog::default(),
+            Some(Prepared::Plan(plan))
+                if is_new
+                    && !session.is_single_slot
+                    && pipeline.waits_for_other_keys(plan)
+                    && self.backlog.grow(Instant::now()) =>
+            {
+                frontend.counters.order_waits.note(session);
+            }
+            Some(_) => {}
         }
     }
 

@@ -6,5 +6,6 @@
 pub(super) mod command_stats;
 pub(super) mod dotnet;
 pub(super) mod logging;
+pub(super) mod order_waits;
 pub(super) mod refusals;
 pub(super) mod since_reset;

@@ -75,22 +75,39 @@ impl Reason {
 pub(crate) struct Refusals(Mutex<[Counted; REASONS.len()]>);
 
 #[derive(Debug, Default)]
-struct Counted {
+pub(super) struct Counted {
     count: u64,
     /// The time of the last one, and its command and client.
     last: Option<(Instant, String)>,
 }
 
+impl Counted {
+    pub(super) fn note(&mut self, last: String) {
+        *self = Self { count: self.count + 1, last: Some((Instant::now(), last)) };
+    }
+
+    /// What a diagnosis tells of it, unless the last one is long ago.
+    pub(super) fn told(&self, reason: &str, remedy: &str) -> Option<RefusedCommands> {
+        let (at, last) = self.last.clone().filter(|(at, _)| at.elapsed() < TOLD)?;
+        let (reason, remedy) = (reason.into(), remedy.into());
+        Some(RefusedCommands { count: self.count, reason, remedy, last, ago: at.elapsed() })
+    }
+}
+
+/// The address of a client, and its name if it has one.
+pub(super) fn client_of(session: &Session) -> String {
+    let caller = session.caller();
+    match caller.name.is_empty() {
+        true => caller.address.to_string(),
+        false => format!("{} ({})", caller.address, caller.name.escape_ascii()),
+    }
+}
+
 impl Refusals {
     #[cold]
     pub(in crate::frontend::resp) fn note(&self, reason: Reason, command: &str, session: &Session) {
-        let caller = session.caller();
-        let mut last = format!("{command} from {}", caller.address);
-        if !caller.name.is_empty() {
-            last += &format!(" ({})", caller.name.escape_ascii());
-        }
-        let counted = &mut self.lock()[reason as usize];
-        *counted = Counted { count: counted.count + 1, last: Some((Instant::now(), last)) };
+        let last = format!("{command} from {}", client_of(session));
+        self.lock()[reason as usize].note(last);
     }
 
     /// The label of each reason, with its count since the start.
@@ -99,11 +116,7 @@ impl Refusals {
     }
 
     pub(crate) fn recent(&self) -> Vec<RefusedCommands> {
-        let told = |([_, reason, remedy], counted): ([&str; 3], &Counted)| {
-            let (at, last) = counted.last.clone().filter(|(at, _)| at.elapsed() < TOLD)?;
-            let (reason, remedy) = (reason.into(), remedy.into());
-            Some(RefusedCommands { count: counted.count, reason, remedy, last, ago: at.elapsed() })
-        };
+        let told = |([_, reason, remedy], counted): ([&str; 3], &Counted)| counted.told(reason, remedy);
         REASONS.into_iter().zip(&*self.lock()).filter_map(told).collect()
     }
 
