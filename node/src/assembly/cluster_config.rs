@@ -13,7 +13,6 @@ pub(super) fn follow(core: &Core, resp: &Arc<RespFrontend>) {
         auth.follow_cluster(config);
         if let Some(resp) = resp.upgrade() {
             resp.follow_libraries(config);
-            resp.close_revoked();
         }
     }));
 }

@@ -4,6 +4,8 @@
 //! an [`Identity`] from then on. The set can be replaced while clients are connected: an identity notices, and is only
 //! good for as long as its credential is in the set. Without any credentials everybody is the default user.
 //!
+//! Whatever outlasts a request, such as a connection or a stream, waits in `Auth::changed_since` and then judges itself.
+//!
 //! The ring record adds the users of `ACL SETUSER`, whose rules `shoal-commands` reads. A node's own
 //! credentials outrank them, so its files always let an operator in.
 //!
@@ -35,6 +37,7 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
+use tokio::sync::Notify;
 
 /// The user that a client is who names none; the password is its secret, as in Redis.
 pub const DEFAULT_USER: &str = "default";
@@ -51,6 +54,7 @@ pub struct Auth {
     pub(crate) log: AclLog,
     /// How often credentials, users or quotas were replaced, so that an identity costs one comparison while they were not.
     replaced: AtomicU64,
+    on_replaced: Notify,
 }
 
 /// Who a client has proven to be.
@@ -119,6 +123,18 @@ impl Identity {
     pub(crate) fn may_read(&self, key: &[u8]) -> bool {
         self.restrictions().is_none_or(|permissions| permissions.may_read(key))
     }
+
+    /// Whether it may run a command at all, on whichever keys.
+    pub(crate) fn may_run(&self, row: &Command) -> bool {
+        (self.scope() == Scope::Write || !row.needs_write_scope())
+            && self.restrictions().is_none_or(|it| it.may_run(row, row.subcommand.as_bytes()))
+    }
+
+    /// Whether it may have lost a permission that it had `before`.
+    pub(crate) fn may_have_less_than(&self, before: &Self) -> bool {
+        self.scope() < before.scope()
+            || self.restrictions().is_some_and(|now| before.restrictions() != Some(now))
+    }
 }
 
 impl Auth {
@@ -128,8 +144,8 @@ impl Auth {
         Self { credentials: ArcSwap::from_pointee(credentials), ..Self::default() }
     }
 
-    /// Takes other credentials from now on. Clients whose own is no longer among them have no access from their next
-    /// request on, nor have those who have proven nothing if there were none so far; an empty set lets everybody in.
+    /// Takes other credentials from now on. Clients whose own is no longer among them lose their connections at once,
+    /// and so do those who have proven nothing if there were none so far; an empty set lets everybody in.
     ///
     /// True when they differ from those before.
     pub fn replace(&self, credentials: Credentials) -> bool {
@@ -137,8 +153,7 @@ impl Auth {
             return false;
         }
         self.credentials.store(credentials.into());
-        // After the set: whoever sees the new number must find the new set, not the other way round.
-        self.replaced.fetch_add(1, Ordering::AcqRel);
+        self.announce_change();
         true
     }
 
@@ -160,7 +175,31 @@ impl Auth {
         }
         self.levels.store(Arc::new(of_users));
         self.quotas.replace(&config.quotas);
+        self.announce_change();
+    }
+
+    /// After the change: whoever sees the new version must find the new credentials, not the other way round.
+    fn announce_change(&self) {
         self.replaced.fetch_add(1, Ordering::AcqRel);
+        self.on_replaced.notify_waiters();
+    }
+
+    /// Grows with every change of credentials, users or quotas.
+    pub(crate) fn version(&self) -> u64 {
+        self.replaced.load(Ordering::Acquire)
+    }
+
+    /// Waits until the [version](Self::version) is another.
+    pub(crate) async fn changed_since(&self, version: u64) {
+        let replaced = self.on_replaced.notified();
+        if self.version() == version {
+            replaced.await;
+        }
+    }
+
+    /// Waits until `identity` is no longer [current](Self::is_current).
+    pub(crate) async fn outdates(&self, identity: &Identity) {
+        self.changed_since(identity.as_of).await;
     }
 
     /// Whether this node's own credentials make clients prove anything.

@@ -109,7 +109,7 @@ impl Command {
     }
 
     /// Checks it as the command of Redis that does the same.
-    fn check(&self, permissions: &Permissions) -> Result<(), Violation> {
+    pub(super) fn check(&self, permissions: &Permissions) -> Result<(), Violation> {
         self.keys().try_for_each(|key| check_select(permissions, Keyspace::of(key)))?;
         let check_row = |row| permissions.check(row, &[], &mut self.keys().map(Keyspace::name_of));
         let check = |name| check_row(table::row(name));

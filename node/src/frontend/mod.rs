@@ -23,6 +23,7 @@ pub mod places;
 mod rare;
 mod receive;
 pub mod resp;
+mod revocation;
 #[cfg(not(madsim))]
 pub mod standard;
 mod tracking;

@@ -10,7 +10,7 @@ mod scope;
 mod user;
 
 pub use digest::Digest;
-pub use permissions::{Permissions, Violation, printable};
+pub use permissions::{Permissions, Violation, key_of_channel, printable};
 pub(crate) use restriction::{Restriction, unrestricted};
 pub use restriction::{checked_commands, restrict};
 pub use rule::{Commands, KeyAccess, Rule};

@@ -145,10 +145,7 @@ impl Permissions {
 
     /// Whether the user may receive a message. A keyspace event also requires read access to its key.
     pub fn may_receive(&self, channel: &[u8], payload: &[u8]) -> bool {
-        let key = match channel.strip_prefix(b"__keyspace@") {
-            Some(rest) => rest.splitn(2, |byte| *byte == b':').nth(1),
-            None => channel.starts_with(b"__keyevent@").then_some(payload),
-        };
+        let key = key_of_channel(channel).or(channel.starts_with(b"__keyevent@").then_some(payload));
         self.has_channel(channel) && key.is_none_or(|key| self.may_read(key))
     }
 
@@ -268,6 +265,12 @@ impl fmt::Display for Permissions {
         }
         f.write_str(&self.command_rules())
     }
+}
+
+/// The key that a channel of keyspace events is named after.
+#[must_use]
+pub fn key_of_channel(channel: &[u8]) -> Option<&[u8]> {
+    channel.strip_prefix(b"__keyspace@")?.splitn(2, |byte| *byte == b':').nth(1)
 }
 
 /// The beginning of a name, for one line of an error or a log.

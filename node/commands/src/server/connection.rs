@@ -109,7 +109,7 @@ const CLIENT: &[Command] = &[
         .flags(CONNECTION | NO_SCRIPT | ANY_TIME),
     Command::node("CLIENT|UNBLOCK", -3, Handler::Client)
         .doc("client-id [TIMEOUT | ERROR]", "Ends the wait of a blocked connection")
-        .flags(CONNECTION | ADMIN | NO_SCRIPT | ANY_TIME | FOR_READERS),
+        .flags(CONNECTION | ADMIN | NO_SCRIPT | ANY_TIME),
     Command::node("CLIENT|UNPAUSE", 2, Handler::Client)
         .doc("", "Ends a pause")
         .flags(CONNECTION | ADMIN | NO_SCRIPT | ANY_TIME),

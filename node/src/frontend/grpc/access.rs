@@ -1,9 +1,11 @@
-//! Who calls: known from the head of a call, before any of its messages is read.
+//! Who calls: known from the head of a call, before any of its messages is read. A stream ends when its caller loses its access.
 
 use crate::{
     auth::{Identity, Scope},
-    frontend::{Authorizer, error_map},
+    frontend::{Authorizer, error_map, rare::rare},
 };
+use futures::{Stream, StreamExt as _};
+use std::pin::pin;
 use tonic::{Request, Status};
 
 const HEADER: &str = "authorization";
@@ -29,6 +31,29 @@ pub(super) fn caller<T>(gate: &Authorizer, request: &Request<T>, scope: Scope) -
     };
     gate.allow_some_keys(&mut identity, scope).map_err(|refusal| error_map::refusal_status(&refusal))?;
     Ok(identity)
+}
+
+/// Yields `messages`, and ends with an error as soon as `caller` has lost its access.
+pub(super) fn until_revoked<T, S: Stream<Item = Result<T, Status>>>(
+    gate: &Authorizer,
+    caller: &Identity,
+    messages: S,
+) -> impl Stream<Item = Result<T, Status>> + use<T, S> {
+    let revocation = gate.revocation(caller.clone(), Scope::Read, |_| Ok(()));
+    async_stream::stream! {
+        let (revocation, mut messages) = (pin!(revocation), pin!(messages));
+        let mut revocation = rare(revocation);
+        let denial = loop {
+            let message = tokio::select! {
+                biased;
+                denial = &mut revocation => break denial,
+                message = messages.next() => message,
+            };
+            let Some(message) = message else { return };
+            yield message;
+        };
+        yield Err(error_map::denial_status(denial));
+    }
 }
 
 fn identify<T>(gate: &Authorizer, request: &Request<T>) -> Result<Identity, Status> {

@@ -44,6 +44,11 @@ impl Caller {
         Self { unsent, tally: dispatcher.tally(), dispatcher, gate, identity, now: None }
     }
 
+    /// See [`Auth::version`](crate::auth::Auth::version).
+    pub(super) fn credentials(&self) -> u64 {
+        self.gate.auth.version()
+    }
+
     /// The level of a read of `key` that names none.
     pub(super) fn read_level(&self, key: &[u8]) -> Consistency {
         self.dispatcher.read_level_of(&self.identity, key).unwrap_or_else(|| self.dispatcher.read_level(key))

@@ -30,7 +30,8 @@ pub(super) struct Granting {
 
 struct Tracked {
     invalidations: Invalidations,
-    epoch: [u64; 4],
+    /// Of the ring, and of the credentials under which the keys were read.
+    epoch: ([u64; 4], u64),
     reads: usize,
 }
 
@@ -61,8 +62,12 @@ impl Granting {
         Some(Offer { id: operation.id, key, keep, tracked_hash })
     }
 
+    fn epoch(&self) -> ([u64; 4], u64) {
+        (self.coordinator.tracking_epoch(), self.caller.credentials())
+    }
+
     fn track(&mut self, key: &Key) -> Option<u64> {
-        let (tracker, epoch) = (self.tracker.as_ref()?, self.coordinator.tracking_epoch());
+        let (tracker, epoch) = (self.tracker.as_ref()?, self.epoch());
         // An invalidation names a key without its keyspace.
         let hash =
             self.coordinator.hears_of(key).filter(|_| Keyspace::name_of(key.as_bytes()) == key.as_bytes())?;
@@ -142,8 +147,7 @@ impl Worker for Granting {
     fn take_notices(&mut self) -> Option<kv::CopyNotices> {
         let mut notices = kv::CopyNotices { grants: std::mem::take(&mut self.grants), ..Default::default() };
         if let Some(Tracked { invalidations, epoch, reads }) = &self.tracked {
-            let goes_on =
-                *epoch == self.coordinator.tracking_epoch() && *reads < limits::PIPELINE_TRACKED_READS;
+            let goes_on = *epoch == self.epoch() && *reads < limits::PIPELINE_TRACKED_READS;
             match invalidations.take().filter(|_| goes_on) {
                 Some(changed) => notices.changed = changed,
                 None => (notices.all_changed, self.tracked) = (true, None),

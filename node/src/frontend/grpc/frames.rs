@@ -2,6 +2,7 @@
 
 use super::{
     GrpcFrontend,
+    access::until_revoked,
     permitted::admitted,
     pipeline::{self, Outlet},
 };
@@ -59,7 +60,8 @@ impl GrpcFrontend {
             is_sending: false,
             stalled_at: None,
         };
-        let requests = Box::pin(admitted((&mut reader).map_err(Status::from), permit));
+        let requests = admitted((&mut reader).map_err(Status::from), permit);
+        let requests = Box::pin(until_revoked(&self.gate, &caller, requests));
         let dispatcher = self.dispatcher.for_caller(peer.into(), caller.name(), b"shoal-client");
         pipeline::run(requests, replies, self.closing.clone(), self.worker(dispatcher, caller, true)).await;
         // To close with unread requests would reset the connection, and the client could lose the last answers.

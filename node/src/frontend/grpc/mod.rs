@@ -34,7 +34,10 @@ mod translate;
 pub use access::interceptor;
 pub(crate) use commands::CommandService;
 
-use super::{Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, error_map, execute_all};
+use super::{
+    Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, error_map, execute_all,
+    revocation::unless_revoked,
+};
 use crate::admin::ClusterInfo;
 use crate::auth::{Identity, Scope};
 use crate::coordinator::{CoordinatorError, RequestOptions};
@@ -64,7 +67,7 @@ pub struct GrpcFrontend {
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     closing: CancellationToken,
-    /// The caller of one call, if ACL rules or quotas may refuse its commands.
+    /// The caller of one call on keys.
     checked: Option<Identity>,
     tracker: Option<Arc<Tracker>>,
     offers_frames: bool,
@@ -105,7 +108,7 @@ impl GrpcFrontend {
     fn serving<T>(&self, request: &Request<T>, scope: Scope) -> Result<Self, Status> {
         let identity = access::caller(&self.gate, request, scope)?;
         let dispatcher = self.dispatcher_for(request, &identity);
-        Ok(Self { dispatcher, checked: Some(identity).filter(|it| !it.is_plain()), ..self.clone() })
+        Ok(Self { dispatcher, checked: Some(identity), ..self.clone() })
     }
 
     /// The dispatcher that logs requests as those of this call's client.
@@ -150,9 +153,12 @@ impl GrpcFrontend {
             Ok(answer) => Ok(answer),
             Err(command) => {
                 let key = command.key().cloned();
-                let running =
-                    self.dispatcher.spawn("grpc", async move |it| it.execute(command, &options).await);
-                match running.await.map_err(|_| Status::internal("the request was aborted"))? {
+                let revocation = self.checked.as_ref().and_then(|it| self.gate.revocation_of(it, &command));
+                let running = self.dispatcher.spawn("grpc", async move |it| {
+                    unless_revoked(revocation, it.execute(command, &options)).await
+                });
+                let answer = running.await.map_err(|_| Status::internal("the request was aborted"))?;
+                match answer.map_err(error_map::denial_status)? {
                     Err(error @ CoordinatorError::Unavailable { .. }) => Err(error_map::status_with_names(
                         &error,
                         &self.dispatcher.missing(&error, key.as_ref()),
@@ -321,10 +327,11 @@ impl Kv for GrpcFrontend {
         let (replies, stream) = mpsc::channel(1);
         let worker = self.worker(
             self.dispatcher_for(&request, &caller),
-            caller,
+            caller.clone(),
             request.metadata().contains_key(shoal_proto::copies::HEADER),
         );
-        let running = pipeline::run(request.into_inner(), replies, self.closing.clone(), worker);
+        let requests = Box::pin(access::until_revoked(&self.gate, &caller, request.into_inner()));
+        let running = pipeline::run(requests, replies, self.closing.clone(), worker);
         tokio::spawn(self.dispatcher.cores().watch("grpc", running));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -333,16 +340,11 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::TopologyRequest>,
     ) -> Result<Response<Self::TopologyStream>, Status> {
-        let mut caller = access::caller(&self.gate, &request, Scope::Read)?;
+        let caller = access::caller(&self.gate, &request, Scope::Read)?;
         let (dispatcher, me) = (self.dispatcher.clone(), self.info.me().node_id);
         let topologies = self.info.topologies().take_until(self.closing.clone().cancelled_owned());
-        let gate = self.gate.clone();
-        // An error ends the stream.
-        let answers = topologies.map(move |topology| match gate.allow_some_keys(&mut caller, Scope::Read) {
-            Ok(()) => Ok(translate::topology(topology, &me, dispatcher.told_time())),
-            Err(refusal) => Err(error_map::refusal_status(&refusal)),
-        });
-        let mut response = Response::new(answers.boxed());
+        let answers = topologies.map(move |it| Ok(translate::topology(it, &me, dispatcher.told_time())));
+        let mut response = Response::new(access::until_revoked(&self.gate, &caller, answers).boxed());
         if self.offers_frames {
             response.metadata_mut().insert(shoal_proto::frames::HEADER, 1_u16.into());
         }

@@ -18,7 +18,7 @@ use axum::{
 };
 use std::sync::Arc;
 
-/// A caller whose commands ACL rules or quotas may refuse.
+/// A caller, and what holds its commands to its permissions and to quotas.
 #[derive(Clone)]
 pub(super) struct Checked(pub(super) Authorizer, pub(super) Identity);
 
@@ -60,7 +60,7 @@ pub(super) fn guarded<H: Handler<T, S>, T: 'static, S: Send + 'static>(
             },
             None => None,
         };
-        let checked = guard.as_ref().zip(identity.as_ref().filter(|it| !it.is_plain()));
+        let checked = guard.as_ref().zip(identity.as_ref());
         let state = state(Visitor {
             address: request.extensions_mut().remove().unwrap_or_default(),
             user: identity.as_ref().map_or("", Identity::name),

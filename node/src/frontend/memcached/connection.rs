@@ -62,7 +62,12 @@ where
         return stream.shutdown().await;
     };
     let mut connection = Connection::new(&frontend, address);
-    let ended = connection.run(&mut stream, &permit, shutdown).await;
+    let mut shutdown = pin!(shutdown);
+    let ended = loop {
+        if let Some(ended) = connection.run(&mut stream, &permit, shutdown.as_mut()).await.transpose() {
+            break ended;
+        }
+    };
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
     let ending = ended?;
     timeout(limits::RESP_STALL, stream.shutdown()).await??;
@@ -96,6 +101,8 @@ pub(super) struct Connection<'a> {
     pub(super) is_given_up: bool,
     /// Who the client is; `None` while it has still to say so.
     pub(super) identity: Option<Identity>,
+    /// It has lost its user, so it is closed.
+    is_revoked: bool,
     /// When it must have said so.
     prove_by: Option<Instant>,
     /// Its share of what large requests and answers may take.
@@ -124,6 +131,7 @@ impl<'a> Connection<'a> {
             pace: Pace::default(),
             is_given_up: false,
             identity,
+            is_revoked: false,
             prove_by: None,
             room: dispatcher.buffers().others().room(0),
             tally: dispatcher.tally(),
@@ -133,17 +141,21 @@ impl<'a> Connection<'a> {
         }
     }
 
+    /// Returns `None` to be called again, after a change of credentials.
     async fn run<S>(
         &mut self,
         stream: &mut S,
         permit: &Permit,
         shutdown: impl Future<Output = ()>,
-    ) -> io::Result<Ending>
+    ) -> io::Result<Option<Ending>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (shutdown, revoked) = (pin!(shutdown), pin!(permit.revoked()));
-        let (mut shutdown, mut revoked) = (rare(shutdown), rare(revoked));
+        let auth = &self.frontend.gate.auth;
+        let (shutdown, revoked, changed) =
+            (pin!(shutdown), pin!(permit.revoked()), pin!(auth.changed_since(auth.version())));
+        let (mut shutdown, mut revoked, mut changed) = (rare(shutdown), rare(revoked), rare(changed));
+        self.renew();
         loop {
             let ending = self.answer_all(permit).await;
             if !self.output.is_empty() {
@@ -151,7 +163,7 @@ impl<'a> Connection<'a> {
                     self.room.resize(self.input.len() + self.output.len());
                 }
                 let Ok(written) = timeout(limits::RESP_STALL, write(stream, &self.output)).await else {
-                    return Ok(Ending::SlowReader);
+                    return Ok(Some(Ending::SlowReader));
                 };
                 written?;
                 self.output = BytesMut::new();
@@ -167,21 +179,22 @@ impl<'a> Connection<'a> {
                     self.dispatcher.cores().next_turn(limits::RESP_TURN_BYTES).await;
                     continue;
                 }
-                Next::End(ending) => return Ok(ending),
+                Next::End(ending) => return Ok(Some(ending)),
             }
             let (patience, late) = self.patience();
             let read = tokio::select! {
                 biased;
-                () = &mut shutdown => return Ok(Ending::Shutdown),
-                () = &mut revoked => return Ok(Ending::Killed),
+                () = &mut shutdown => return Ok(Some(Ending::Shutdown)),
+                () = &mut revoked => return Ok(Some(Ending::Killed)),
+                () = &mut changed => return Ok(None),
                 read = timeout(patience, receive(stream, &mut self.input, 0)) => read,
             };
             permit.renew();
             match read {
-                Ok(Ok(0)) => return Ok(Ending::Left),
+                Ok(Ok(0)) => return Ok(Some(Ending::Left)),
                 Ok(Ok(count @ limits::BUSY_READ_BYTES..)) => self.dispatcher.cores().next_turn(count).await,
                 Ok(count) => drop(count?),
-                Err(_) => return Ok(late),
+                Err(_) => return Ok(Some(late)),
             }
         }
     }
@@ -207,6 +220,9 @@ impl<'a> Connection<'a> {
         let is_binary = self.is_binary == Some(true);
         self.frontend.dispatcher.prefetch(&mut gets(&self.input).map(|get| &self.input[get.key]));
         while self.output.len() < limits::RESP_CHUNK_BYTES {
+            if self.is_revoked {
+                return Next::End(Ending::Killed);
+            }
             if self.identity.is_none() && self.input.len() > limits::UNPROVEN_ARGUMENT_BYTES {
                 self.frontend.gate.count(Refused::Missing);
                 return self.turn_away(&Fault::Unproven("unauthenticated"), Ending::Unproven);
@@ -283,7 +299,10 @@ impl<'a> Connection<'a> {
             Expiry::Never | Expiry::Keep => Duration::ZERO,
         };
         if !delay.is_zero() {
-            self.frontend.later.flush(self.frontend.dispatcher.clone(), delay);
+            let revocation = self.identity.clone().map(|identity| {
+                self.frontend.gate.revocation(identity, flush.scope(), move |it| flush.check(it))
+            });
+            self.frontend.later.flush(self.frontend.dispatcher.clone(), delay, revocation);
             return Ok(());
         }
         self.frontend.later.forget();
@@ -313,7 +332,9 @@ impl<'a> Connection<'a> {
 
     /// Looks again who the client is: credentials may have been replaced.
     pub(super) fn renew(&mut self) {
+        let was_known = self.identity.is_some();
         self.identity = self.frontend.gate.renewed(self.identity.take());
+        self.is_revoked |= was_known && self.identity.is_none();
     }
 
     /// Lets a user in by its secret.

@@ -2,7 +2,10 @@
 
 use crate::{
     coordinator::RequestOptions,
-    frontend::{Command, Dispatcher},
+    frontend::{
+        Command, Dispatcher,
+        revocation::{Revocation, unless_revoked},
+    },
 };
 use parking_lot::Mutex;
 use shoal_proto::types::Keyspace;
@@ -14,13 +17,15 @@ use tokio::{sync::oneshot, time::timeout};
 pub(super) struct Later(Mutex<Option<oneshot::Sender<Infallible>>>);
 
 impl Later {
-    /// Drops all keys after `delay`, in place of the flush that was to come before.
-    pub(super) fn flush(&self, dispatcher: Dispatcher, delay: Duration) {
+    /// Drops all keys after `delay`, in place of the flush that was to come before, unless the `revocation` comes first.
+    pub(super) fn flush(&self, dispatcher: Dispatcher, delay: Duration, revocation: Option<Revocation>) {
         let (kept, forgotten) = oneshot::channel();
         *self.0.lock() = Some(kept);
         tokio::spawn(async move {
-            if timeout(delay, forgotten).await.is_ok() {
-                return;
+            match unless_revoked(revocation, timeout(delay, forgotten)).await {
+                Ok(Err(_due)) => {}
+                Ok(Ok(_forgotten)) => return,
+                Err(denial) => return tracing::warn!(%denial, "a delayed memcached flush is cancelled"),
             }
             let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
             if let Err(error) = dispatcher.execute(flush, &RequestOptions::default()).await {

@@ -5,7 +5,7 @@
 //!
 //! `socket` fills the `input` and drains the `replies`. In between it gives `commands` a turn, which takes each request down the
 //! `fast_path` or has `requests` prepare it. `order` says when a command must wait, and `news` adds what the client has not asked for.
-//! `tracking` notes what a client with a cache reads and writes.
+//! `tracking` notes what a client with a cache reads and writes, and `revocation` follows changes of credentials.
 
 mod commands;
 mod fast_path;
@@ -14,6 +14,7 @@ mod news;
 mod order;
 mod replies;
 mod requests;
+mod revocation;
 mod socket;
 mod timeout;
 mod tracking;
@@ -40,6 +41,7 @@ use bytes::Bytes;
 use input::Input;
 use order::Order;
 use replies::Outbox;
+use revocation::UnderWay;
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
 use socket::Socket;
@@ -161,6 +163,7 @@ struct Connection<'a> {
     waiting: Option<Prepared>,
     /// It is the pause that it waits for.
     paused: bool,
+    under_way: UnderWay,
     permit: Permit,
     /// That of the permit at the last turn.
     validity: Validity,
@@ -212,6 +215,7 @@ impl<'a> Connection<'a> {
             session,
             waiting: None,
             paused: false,
+            under_way: UnderWay::default(),
             permit: Permit::default(),
             validity: Validity::Valid,
             databases: Databases::default(),

@@ -14,10 +14,14 @@ use super::{
     },
 };
 use crate::{
-    auth::Identity,
+    auth::{Identity, Scope},
     coordinator::{CoordinatorError, RequestOptions},
     cores::permits::Permit,
-    frontend::{Command, Denial, Dispatcher, Refusal},
+    frontend::{
+        Command, Denial, Dispatcher, Refusal,
+        admission::check_select,
+        revocation::{Revocation, unless_revoked},
+    },
 };
 use bytes::Bytes;
 use shoal_commands::table::{
@@ -25,7 +29,7 @@ use shoal_commands::table::{
     flags::{BLOCKING, CROSSES_SLOTS, FOR_SUBSCRIBERS, SCRIPTING, TRANSACTION},
 };
 use shoal_proto::types::{Database, Keyspace, OperationNumber};
-use std::{future::poll_fn, pin::pin, task::Poll};
+use std::pin::pin;
 use tokio_util::sync::CancellationToken;
 
 /// The numbers of connections stay below this.
@@ -106,16 +110,16 @@ impl Detached {
                 if let Commands::One(Command::Perform(_, number)) = &mut plan.commands {
                     *number = self.number;
                 }
-                plan.run_alone(dispatcher).await
+                let revocation =
+                    plan.commands().iter().any(Command::waits_for_load).then(|| self.revocation(frontend));
+                unless_revoked(revocation, plan.run_alone(dispatcher)).await.map_err(Failure::Denied)?
             }
-            Prepared::Blocking(blocking) => self.block(frontend, session.id, *blocking).await,
+            Prepared::Blocking(blocking) => self.block(frontend, session.id, *blocking).await?,
             Prepared::Async(handler, request) => {
-                handler(
-                    frontend,
-                    request,
-                    Caller { keyspace: self.keyspace, is_in_transaction: false, waited: session.waited() },
-                )
-                .await?
+                let (keyspace, identity) = (self.keyspace, session.identity.clone());
+                let caller =
+                    Caller { keyspace, identity, is_in_transaction: false, waited: session.waited() };
+                handler(frontend, request, caller).await?
             }
             Prepared::Local(handler, request) => {
                 let (writer, transaction) =
@@ -146,28 +150,39 @@ impl Detached {
     }
 
     /// The wait ends before the caller's, so that no element is taken for nobody.
-    async fn block(&self, frontend: &RespFrontend, id: u64, mut blocking: Blocking) -> Answer {
+    async fn block(
+        &self,
+        frontend: &RespFrontend,
+        id: u64,
+        mut blocking: Blocking,
+    ) -> Result<Answer, Failure> {
         blocking.timeout = blocking.timeout.into_iter().chain(self.options.timeout).min();
         blocking.permit = self.permit.clone();
         let mut answer = pin!(blocking.begin(frontend, id));
-        let why = tokio::select! {
+        let (why, denial) = tokio::select! {
             biased;
-            () = self.left.cancelled() => Unblocked::Left,
-            () = self.closing.cancelled() => Unblocked::Timeout,
-            () = self.permit.revoked() => Unblocked::Timeout,
-            () = self.permissions_change(frontend) => Unblocked::Timeout,
-            answer = &mut answer => return answer,
+            () = self.left.cancelled() => (Unblocked::Left, None),
+            () = self.closing.cancelled() => (Unblocked::Timeout, None),
+            () = self.permit.revoked() => (Unblocked::Timeout, None),
+            denial = self.revocation(frontend) => (Unblocked::Closed, Some(denial)),
+            answer = &mut answer => return Ok(answer),
         };
         frontend.waiters.unblock(id, why);
-        answer.await
+        // An attempt that was under way may have taken an element, which must not be lost.
+        match (answer.await, denial) {
+            (Answer::Nothing, Some(denial)) => Err(Failure::Denied(denial)),
+            (answer, _) => Ok(answer),
+        }
     }
 
-    /// Never wakes its task. It is enough to look before each attempt.
-    fn permissions_change(&self, frontend: &RespFrontend) -> impl Future<Output = ()> {
-        poll_fn(
-            move |_| {
-                if frontend.gate.auth.is_current(&self.identity) { Poll::Pending } else { Poll::Ready(()) }
-            },
-        )
+    fn revocation(&self, frontend: &RespFrontend) -> Revocation {
+        let (row, arguments, keyspace) =
+            (table::find(&self.arguments), self.arguments.clone(), self.keyspace);
+        let scope =
+            if row.is_some_and(table::Command::needs_write_scope) { Scope::Write } else { Scope::Read };
+        frontend.gate.revocation(self.identity.clone(), scope, move |permissions| {
+            check_select(permissions, keyspace)?;
+            row.map_or(Ok(()), |row| permissions.check_request(row, &arguments))
+        })
     }
 }

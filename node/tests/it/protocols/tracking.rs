@@ -354,3 +354,18 @@ async fn an_owner_that_has_evicted_its_copy_still_reports_a_deletion() {
     // No key at all stands for every key.
     assert!(changed(&mut client).await.iter().all(|it| *it == key));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limit_on_prefixes_holds_for_the_first_call_and_for_their_sum() {
+    let (cluster, most) = (TestCluster::start(1).await, shoal_node::limits::TRACKED_PREFIXES);
+    let prefixes = Vec::from_iter((0..=most).map(|n| format!("{n:05}")));
+    let mut client = tracking(&cluster, 0, &[]).await;
+    for (range, expected) in
+        [(0..most + 1, "-ERR too many"), (0..most, "+OK"), (0..1, "+OK"), (most..most + 1, "-ERR too many")]
+    {
+        let mut words: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON", b"BCAST"];
+        words.extend(prefixes[range].iter().flat_map(|prefix| [b"PREFIX", prefix.as_bytes()]));
+        let reply = client.ask(&words).await;
+        assert!(reply.starts_with(expected), "{reply}");
+    }
+}

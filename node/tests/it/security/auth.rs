@@ -48,13 +48,13 @@ fn refused(cluster: &TestCluster, frontend: &str, reason: &str) -> u64 {
     cluster.metric(0, &format!("shoal_auth_refused_total{{door=\"{frontend}\",reason=\"{reason}\"}}"))
 }
 
-async fn channel(cluster: &TestCluster) -> Channel {
+pub(crate) async fn channel(cluster: &TestCluster) -> Channel {
     let address = cluster.nodes[0].config.listen.grpc;
     Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
 
 /// A request that shows a token, or nothing.
-fn by<T>(token: &str, message: T) -> Request<T> {
+pub(crate) fn by<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if !token.is_empty() {
         request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
@@ -247,7 +247,7 @@ impl Pipeline {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_lose_what_their_token_no_longer_gives() {
-    use kv::failure::Kind::{PermissionDenied, Unauthenticated};
+    use kv::failure::Kind::PermissionDenied;
     let cluster = TestCluster::start_with(1, guarded).await;
     for token in ["", "wrong"] {
         let refused = Pipeline::open(&cluster, token).await.err().unwrap();
@@ -266,16 +266,16 @@ async fn connections_lose_what_their_token_no_longer_gives() {
 
     cluster.node(0).auth().replace(credentials(&[("app", Scope::Read, APP)]));
     assert_eq!(app.both().await, [None, Some(PermissionDenied)], "its scope has shrunk");
-    assert_eq!(probe.both().await, [Some(Unauthenticated), Some(Unauthenticated)], "it is gone");
+    assert_eq!(probe.replies.message().await.unwrap_err().code(), Code::Unauthenticated, "it is gone");
     assert_eq!(resp.ask(&[b"GET", b"k"]).await, "$1");
     assert_eq!(resp.line().await, "v");
     assert!(resp.ask(&[b"SET", b"k", b"v"]).await.starts_with("-NOPERM"));
 
     cluster.node(0).auth().replace(credentials(&[("new", Scope::Write, "another-token-of-new")]));
-    assert_eq!(app.both().await, [Some(Unauthenticated), Some(Unauthenticated)]);
-    assert!(resp.ask(&[b"GET", b"k"]).await.starts_with("-NOAUTH"));
+    assert_eq!(app.replies.message().await.unwrap_err().code(), Code::Unauthenticated);
+    assert_eq!(resp.rest().await, "");
     assert_eq!(refused(&cluster, "resp", "revoked"), 1);
-    assert!(refused(&cluster, "grpc", "revoked") >= 4);
+    assert!(refused(&cluster, "grpc", "revoked") >= 2);
     let again = KvClient::new(channel(&cluster).await).topology(by(PROBE, kv::TopologyRequest {})).await;
     assert_eq!(again.err().unwrap().code(), Code::Unauthenticated);
 }

@@ -24,7 +24,7 @@ fn no_command(name: &str) -> String {
     format!("User shop has no permissions to run the '{name}' command")
 }
 
-async fn login(node: SocketAddr, user: &str, password: &str) -> MultiplexedConnection {
+pub(crate) async fn login(node: SocketAddr, user: &str, password: &str) -> MultiplexedConnection {
     connect_by(&format!("redis://{user}:{password}@{node}/")).await.unwrap()
 }
 

@@ -28,8 +28,9 @@ use super::{
     route::{Route, Served},
 };
 use crate::{
+    auth::Scope,
     coordinator::{Buffers, CoordinatorError, QueryReply, RequestOptions},
-    frontend::{Backend as _, Command, Dispatcher, Reply, error_map::Kind},
+    frontend::{Backend as _, Command, Dispatcher, Reply, error_map::Kind, revocation::unless_revoked},
     limits,
 };
 use accept::Format;
@@ -87,9 +88,17 @@ impl Cache {
         })
     }
 
-    fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Problem> {
+    fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command> + Clone) -> Result<(), Problem> {
         let Some(Checked(gate, identity)) = &self.checked else { return Ok(()) };
-        Ok(gate.admit(identity, commands)?)
+        if gate.auth.is_current(identity) {
+            return Ok(gate.admit(identity, commands)?);
+        }
+        // The credentials have changed while the body was on its way.
+        let (mut identity, scope) =
+            (identity.clone(), commands.clone().into_iter().map(Command::scope).max());
+        gate.allow_some_keys(&mut identity, scope.unwrap_or(Scope::Read))
+            .map_err(|it| Problem::refused(&it))?;
+        Ok(gate.admit(&identity, commands)?)
     }
 
     /// `options` with the caller's default level.
@@ -114,9 +123,12 @@ impl Cache {
         let answer = match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => answer,
             Err(command) => {
-                let running =
-                    self.dispatcher.spawn("http", async move |it| it.execute(command, &options).await);
-                running.await.map_err(|_| aborted())?
+                let revocation =
+                    self.checked.as_ref().and_then(|Checked(gate, user)| gate.revocation_of(user, &command));
+                let running = self.dispatcher.spawn("http", async move |it| {
+                    unless_revoked(revocation, it.execute(command, &options)).await
+                });
+                running.await.map_err(|_| aborted())??
             }
         };
         self.dispatcher.release_replies();

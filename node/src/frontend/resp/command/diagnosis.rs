@@ -12,6 +12,7 @@ use crate::{
     limits,
     request_log::{Entry, Ring, SlowSecond},
 };
+use shoal_proto::types::Keyspace;
 use std::time::Duration;
 
 /// The only kind of event there is.
@@ -230,6 +231,8 @@ pub(super) fn hot_keys(context: &mut Context<'_>, request: &Request) -> Result<(
         _ => return Err(CommandError::arity(request)),
     };
     let mut keys = context.frontend.info.hot_keys();
+    let user = context.session.identity.as_ref();
+    keys.retain(|hot| user.is_some_and(|user| user.may_read(Keyspace::name_of(hot.key.as_bytes()))));
     keys.truncate(count);
     writer.array(keys.len());
     for hot in keys {

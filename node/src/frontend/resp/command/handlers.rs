@@ -6,6 +6,7 @@ use super::{
     server, slots, string, transaction,
 };
 use crate::{
+    auth::Identity,
     frontend::resp::{
         RespFrontend,
         plan::{Plan, answer::Answer},
@@ -37,6 +38,7 @@ pub(in crate::frontend::resp) struct Caller {
     /// See [`Session::waited`].
     pub(in crate::frontend::resp) waited: Waited,
     pub(in crate::frontend::resp) keyspace: Keyspace,
+    pub(in crate::frontend::resp) identity: Option<Identity>,
     pub(in crate::frontend::resp) is_in_transaction: bool,
 }
 
@@ -165,7 +167,7 @@ fn node(
         Handler::Outcome => Local(consistency::outcome),
         Handler::Ping => Local(connection::ping),
         Handler::PubSub if pubsub::counts_cluster(frontend, session) => {
-            Async(|f, r, _| Box::pin(pubsub::describe_cluster(f, r)))
+            Async(|f, r, caller| Box::pin(pubsub::describe_cluster(f, r, caller.identity)))
         }
         Handler::PubSub => Local(pubsub::describe_node),
         Handler::SPublish if pubsub::counts_cluster(frontend, session) => {

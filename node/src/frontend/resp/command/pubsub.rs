@@ -2,6 +2,7 @@
 
 use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{
+    auth::Identity,
     frontend::resp::{
         RespFrontend, plan::answer::Answer, push::subscriptions::Kind, questions, session::Session,
         transaction::Phase, wire::request::Request,
@@ -9,7 +10,10 @@ use crate::{
     limits,
 };
 use bytes::Bytes;
-use shoal_commands::table::flags::{FOR_SUBSCRIBERS, PUBSUB};
+use shoal_commands::{
+    acl::key_of_channel,
+    table::flags::{FOR_SUBSCRIBERS, PUBSUB},
+};
 use shoal_peer::message::{
     CountReceivers, CountSubscribers, ListTopics,
     Subscription::{Channel, Pattern, ShardChannel},
@@ -129,7 +133,9 @@ enum Inquiry {
 pub(super) fn describe_node(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let output = match inquiry(request)? {
         Inquiry::Subscribers(call) => subscribers(request, context.frontend.ask_here(call).as_slice()),
-        Inquiry::Topics(call) => topics(request, context.frontend.ask_here(call))?,
+        Inquiry::Topics(call) => {
+            topics(request, context.session.identity.as_ref(), context.frontend.ask_here(call))?
+        }
     };
     Answer::Output(output).write(&mut context.writer);
     Ok(())
@@ -139,13 +145,14 @@ pub(super) fn describe_node(context: &mut Context<'_>, request: &Request) -> Res
 pub(super) async fn describe_cluster(
     frontend: &RespFrontend,
     request: Request,
+    user: Option<Identity>,
 ) -> Result<Answer, CommandError> {
     Ok(Answer::Output(match inquiry(&request)? {
         Inquiry::Subscribers(call) if !questions::fit_a_message(&call.channels) => {
             return Err(CommandError::NotOffered("the channels exceed 9 MiB: ask for fewer"));
         }
         Inquiry::Subscribers(call) => subscribers(&request, &frontend.ask_all(call).await),
-        Inquiry::Topics(call) => topics(&request, frontend.ask_all(call).await)?,
+        Inquiry::Topics(call) => topics(&request, user.as_ref(), frontend.ask_all(call).await)?,
     }))
 }
 
@@ -178,6 +185,7 @@ fn subscribers(request: &Request, nodes: &[Vec<u64>]) -> Output {
 /// The reply to `CHANNELS` or `NUMPAT` that the names of some nodes make.
 fn topics(
     request: &Request,
+    user: Option<&Identity>,
     nodes: impl IntoIterator<Item = Option<Vec<Bytes>>>,
 ) -> Result<Output, CommandError> {
     let mut names = BTreeSet::new();
@@ -188,6 +196,11 @@ fn topics(
     }
     Ok(match request.subcommand() {
         "NUMPAT" => Output::Integer(names.len() as i64),
-        _ => Output::Array(names.into_iter().map(Output::Bulk).collect()),
+        _ => {
+            names.retain(|name| {
+                key_of_channel(name).is_none_or(|key| user.is_some_and(|it| it.may_read(key)))
+            });
+            Output::Array(names.into_iter().map(Output::Bulk).collect())
+        }
     })
 }

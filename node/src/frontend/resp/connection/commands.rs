@@ -1,6 +1,12 @@
 //! Decides what runs next: the fast path, a plan, or a command that the connection answers itself.
 
-use super::{Connection, fast_path::FastPath, input::Input, order::may_defer};
+use super::{
+    Connection,
+    fast_path::FastPath,
+    input::Input,
+    order::may_defer,
+    revocation::{UnderWay, waits_for_load},
+};
 use crate::{
     cores::permits::Validity,
     frontend::{
@@ -49,7 +55,7 @@ impl Connection<'_> {
         if self.validity != Validity::Valid {
             self.drop_abandoned();
         }
-        self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
+        self.follow_credentials();
         if self.frontend.stats.is_on() {
             self.meter.get_or_insert_with(|| Box::new(Meter::new(self.frontend))).begin(self.pipeline.len());
         }
@@ -198,7 +204,7 @@ impl Connection<'_> {
         }
     }
 
-    fn drop_unstarted(&mut self) {
+    pub(super) fn drop_unstarted(&mut self) {
         self.input = Input::new();
         self.pipeline.drop_deferred();
         if !self.has_begun_transaction() {
@@ -244,6 +250,9 @@ impl Connection<'_> {
                 .for_each(|command| self.order.note(self.frontend, &self.pipeline, command));
         }
         self.pipeline.note_last(plan.commands().first());
+        if waits_for_load(&plan) {
+            self.under_way = UnderWay::Wait;
+        }
         if self.session.tracking.is_some() {
             self.track(&mut plan);
         }
@@ -279,16 +288,15 @@ impl Connection<'_> {
             }
             Prepared::Refused(error) => Err(error),
             Prepared::Blocking(mut blocking) => {
-                blocking.permit = self.permit.clone();
+                (blocking.permit, self.under_way) = (self.permit.clone(), UnderWay::Wait);
                 // As in Redis, the wait for an element does not count.
                 if let Some(meter) = &mut self.meter {
                     meter.end(0, false);
                 }
-                // A change of users looks at the permissions under which the client has begun to wait.
-                self.present.agree(context.session);
                 return self.pipeline.block(*blocking);
             }
             Prepared::ChangeUsers(change) => {
+                self.under_way = UnderWay::ChangeOfUsers;
                 return self.pipeline.run_alone(self.frontend.change_users(*change), mute);
             }
             Prepared::Async(handler, request) => return self.begin_async(handler, request),
@@ -326,11 +334,9 @@ impl Connection<'_> {
 
     fn begin_async(&mut self, handler: AsyncHandler, request: Request) {
         let is_in_transaction = self.session.transaction != Phase::None;
-        let answer = handler(
-            self.frontend,
-            request,
-            Caller { keyspace: self.session.keyspace, is_in_transaction, waited: self.session.waited() },
-        );
+        let (keyspace, identity) = (self.session.keyspace, self.session.identity.clone());
+        let caller = Caller { keyspace, identity, is_in_transaction, waited: self.session.waited() };
+        let answer = handler(self.frontend, request, caller);
         let answer = answer.unwrap_or_else(|error| Answer::Output(Output::Error(error.text())));
         self.pipeline.run_alone(answer, self.session.is_mute());
     }

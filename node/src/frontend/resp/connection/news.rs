@@ -20,19 +20,16 @@ impl Connection<'_> {
             let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
             Writer::new(&mut self.outbox.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
         }
-        if self.session.news.is_some() {
-            self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
-        }
         let session = &self.session;
         let Some(news) = &session.news else { return };
-        if self.is_between_replies() {
+        // After a change of credentials, the next turn judges the client first.
+        let identity = session.identity.as_ref().filter(|it| self.frontend.gate.auth.is_current(it));
+        if let Some(identity) = identity.filter(|_| self.is_between_replies()) {
             let before = self.outbox.output.value_bytes();
             let mut writer = Writer::new(&mut self.outbox.output, session.protocol);
-            let identity = session.identity.as_ref();
-            news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
-            let listens = session.protocol == Protocol::Resp3 || session.only_listens();
-            if listens && session.identity.is_some() {
-                let mut messages = news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity);
+            news.write(&mut writer, |key| identity.may_read(key));
+            if session.protocol == Protocol::Resp3 || session.only_listens() {
+                let mut messages = news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(Some(identity));
                 if let Some(bus) = self.frontend.bus.as_ref().filter(|_| is_strict(self.frontend, session)) {
                     messages.retain(|message| !bus.is_event_of_other_node(message));
                 }

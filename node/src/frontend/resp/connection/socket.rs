@@ -33,12 +33,21 @@ pub(super) struct Socket<S> {
     timeout: ClientTimeout,
     /// The stream has taken all, and TLS still holds some of it.
     unflushed: bool,
+    /// When the client must have authenticated.
+    prove_by: Option<Instant>,
 }
 
 impl<S: AsyncRead + AsyncWrite> Socket<S> {
     pub(super) fn new(stream: S) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        Self { reader, writer, hold: Hold::Off, timeout: ClientTimeout::new(), unflushed: false }
+        Self {
+            reader,
+            writer,
+            hold: Hold::Off,
+            timeout: ClientTimeout::new(),
+            unflushed: false,
+            prove_by: None,
+        }
     }
 
     /// Sends one last reply, and closes.
@@ -48,20 +57,28 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
         self.writer.shutdown().await
     }
 
-    /// Moves bytes and gives `connection` its turns until it is over, and says why it is. Returns `None` as soon as it turns out to be
-    /// the connection of a backup.
+    /// Moves bytes and gives `connection` its turns until it is over, and says why it is. Returns `None` to be called again: as soon
+    /// as it turns out to be the connection of a backup, and after a change of credentials.
     pub(super) async fn serve(
         &mut self,
         connection: &mut Connection<'_>,
         shutdown: impl Future<Output = ()>,
     ) -> io::Result<Option<Ending>> {
         let (frontend, present, was_backup) = (connection.frontend, connection.present, connection.is_backup);
-        let (shutdown, let_go) = (pin!(shutdown), pin!(present.ended()));
+        let credentials = frontend.gate.auth.version();
+        let let_go = async {
+            tokio::select! {
+                biased;
+                ending = present.ended() => Some(ending),
+                () = frontend.gate.auth.changed_since(credentials) => None,
+            }
+        };
+        let (shutdown, let_go) = (pin!(shutdown), pin!(let_go));
         let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
         let permit = connection.permit.clone();
         let revoked = pin!(permit.revoked());
         let mut revoked = rare(revoked);
-        let (mut prove_by, mut has_read_much) = (None, false);
+        let mut has_read_much = false;
         loop {
             if connection.is_backup != was_backup {
                 return Ok(None);
@@ -113,12 +130,14 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             let (output, missing) = (&outbox.output, input.parser.missing_bytes(&input.bytes));
             let (stopping, unflushed, idle) = (stopping.is_some(), self.unflushed, pipeline.is_empty());
             let (room, stall) = if session.identity.is_some() {
-                prove_by = None;
+                self.prove_by = None;
                 (limits::RESP_REQUEST_BYTES + limits::RESP_READ_BYTES, frontend.stall)
             } else {
-                prove_by = prove_by.or_else(|| Instant::now().checked_add(frontend.unproven_patience));
+                self.prove_by =
+                    self.prove_by.or_else(|| Instant::now().checked_add(frontend.unproven_patience));
                 (limits::UNPROVEN_INPUT_BYTES, frontend.unproven_patience)
             };
+            let prove_by = self.prove_by;
             // What cannot be run yet need not be read as a whole.
             let room = if full { limits::RESP_AHEAD_BYTES.min(room) } else { room };
             let reading = (!stopping || discards) && !has_read_enough && input.bytes.len() < room;
@@ -130,7 +149,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             };
             tokio::select! {
                 biased;
-                ending = &mut let_go => return Ok(Some(ending)),
+                ending = &mut let_go => return Ok(ending),
                 answer = pipeline.next(), if !full && !pipeline.is_empty() => {
                     connection.work += if was_backup { DUMP_WORK } else { 0 };
                     connection.put(answer);

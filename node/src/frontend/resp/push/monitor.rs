@@ -6,6 +6,7 @@ use crate::{
     frontend::resp::{command::has_level, session::Session, wire::request::Request},
     request_log::{Monitors, monitor_line},
 };
+use shoal_commands::table;
 use shoal_proto::types::UnixMillis;
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ pub(in crate::frontend::resp) fn begin(
     let (news, auth) = (Arc::downgrade(news), Arc::downgrade(auth));
     monitors.add(Box::new(move |line, keys| {
         let renewed = auth.upgrade().and_then(|auth| auth.renewed(&user));
+        let renewed = renewed.filter(|user| user.may_run(table::row("MONITOR")));
         let Some((news, renewed)) = news.upgrade().zip(renewed) else { return false };
         user = renewed;
         if user.restrictions().is_none_or(|permissions| may_see(permissions, keys)) {

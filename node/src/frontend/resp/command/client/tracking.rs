@@ -31,9 +31,12 @@ pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(
         ));
     }
     let mode = match (session.tracking.as_ref().map(|tracking| &tracking.mode), mode) {
-        (Some(Mode::Prefixes(before)), Mode::Prefixes(added)) => Mode::Prefixes(joined(before, added)?),
+        (Some(Mode::Prefixes(before)), Mode::Prefixes(added)) => Mode::Prefixes(joined(before, added)),
         (_, mode) => mode,
     };
+    if matches!(&mode, Mode::Prefixes(prefixes) if prefixes.len() > limits::TRACKED_PREFIXES) {
+        return Err(CommandError::NotOffered("too many prefixes: follow fewer, or all keys"));
+    }
     let news = session.news.get_or_insert_default().clone();
     // What was told of so far is, without a gap.
     let tracking = match &frontend.remote {
@@ -48,18 +51,15 @@ pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(
 }
 
 /// The prefixes of before and those that are added, without any that another one covers; none stand for all keys.
-fn joined(before: &[Bytes], added: Vec<Bytes>) -> Result<Vec<Bytes>, CommandError> {
+fn joined(before: &[Bytes], added: Vec<Bytes>) -> Vec<Bytes> {
     if before.is_empty() || added.is_empty() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
     let mut all = [before, &added].concat();
     // One that covers others comes right before them.
     all.sort_unstable();
     all.dedup_by(|next, kept| next.starts_with(kept));
-    if all.len() > limits::TRACKED_PREFIXES {
-        return Err(CommandError::NotOffered("too many prefixes: follow fewer, or all keys"));
-    }
-    Ok(all)
+    all
 }
 
 /// The mode, and whether there is `NOLOOP`.
@@ -167,11 +167,7 @@ mod tests {
             (&["a:"], &[], &[]),
             (&["a:"], &[""], &[""]),
         ] {
-            assert_eq!(joined(&of(before), of(added)), Ok(of(all)), "{before:?} and {added:?}");
+            assert_eq!(joined(&of(before), of(added)), of(all), "{before:?} and {added:?}");
         }
-        let many = |range: std::ops::Range<usize>| range.map(|n| Bytes::from(format!("{n:08}"))).collect();
-        let most: Vec<Bytes> = many(0..limits::TRACKED_PREFIXES);
-        assert!(joined(&most, many(0..1)).is_ok());
-        assert!(joined(&most, many(limits::TRACKED_PREFIXES..limits::TRACKED_PREFIXES + 1)).is_err());
     }
 }

@@ -90,7 +90,7 @@ async fn who_may_read_may_not_write() {
 }
 
 #[tokio::test]
-async fn who_is_no_longer_known_loses_access_at_the_next_command() {
+async fn who_is_no_longer_known_is_closed_and_who_has_less_is_held_to_that() {
     let auth = auth();
     let frontend = Arc::new(guarded(&auth));
     let (mut app, mut probe) = (Client::connect(&frontend), Client::connect(&frontend));
@@ -100,9 +100,11 @@ async fn who_is_no_longer_known_loses_access_at_the_next_command() {
     auth.replace(credentials(&[("app", Scope::Read)]));
     app.ask("GET k", "$1\r\nv\r\n").await;
     app.ask("SET k w", "-NOPERM User app has no permissions to run the 'set' command\r\n").await;
-    probe.ask("GET k", NOAUTH).await;
+    assert_eq!(probe.rest().await.0, "");
+    let mut stranger = Client::connect(&frontend);
+    stranger.ask("GET k", NOAUTH).await;
     auth.replace(Credentials::default());
-    probe.ask("SET k w", "+OK\r\n").await;
+    stranger.ask("SET k w", "+OK\r\n").await;
 }
 
 #[tokio::test]
