@@ -1,17 +1,17 @@
-# What is worth waking somebody for. Every expression is checked by a test to ask for what nodes export; thresholds are
-# a beginning and depend on the load.
+# What is worth waking somebody for. Each alert has a cause in `shoal status`, which a test checks. Most ask for that cause in
+# shoal_troubles. Those that need more, such as the view of all nodes, name it in the annotation `cause`.
 groups:
   - name: shoal
     rules:
       - alert: ShoalLevelsNotMet
-        expr: sum by (job) (rate(shoal_request_errors_total{kind=~"unavailable|timeout"}[5m])) > 0.001 * sum by (job) (rate(shoal_requests_total[5m]))
+        expr: max by (job) (shoal_troubles{kind=~"failed_requests|rare_failures"}) > 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }}: more than 1 of 1000 requests do not meet their level"
+          summary: "{{ $labels.job }}: a node fails more than 1 of 1000 requests"
           description: >-
-            Too few owners can be asked or answer in time. `shoal status` tells which nodes are down or rebuild.
+            Too few owners can be asked, answer in time or have room. `shoal status` tells which nodes are down or rebuild.
 
       - alert: ShoalKeysWithoutQuorum
         expr: max by (job) (shoal_keys_without_quorum_ratio) > 0
@@ -19,13 +19,14 @@ groups:
         labels:
           severity: critical
         annotations:
+          cause: lost_majority|dead|silent|undialled|rebuilding
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the keys have no quorum"
           description: >-
             As at least one node sees it, half of their owners or more are down, rebuild or cannot be dialled. Requests at QUORUM and
             atomic operations on these keys fail there. `shoal status` names the members.
 
       - alert: ShoalMemberDown
-        expr: max by (job) (shoal_members - shoal_members_live) > 0
+        expr: max by (job) (sum by (job, instance) (shoal_troubles{kind=~"dead|silent|undialled|wrong_secret"})) > 0
         for: 1m
         labels:
           severity: warning
@@ -41,12 +42,13 @@ groups:
         labels:
           severity: critical
         annotations:
+          cause: lost_majority
           summary: "{{ $labels.job }}: no node answers"
           description: >-
             All nodes are dead, or Prometheus cannot scrape them.
 
       - alert: ShoalStateFileFailing
-        expr: shoal_state_file_failing > 0
+        expr: shoal_troubles{kind="disk_failing"} > 0
         for: 1m
         labels:
           severity: warning
@@ -56,7 +58,7 @@ groups:
             The node serves requests, but cannot vote, and keeps no snapshot. Its `shoal status` names the cause, such as a full disk.
 
       - alert: ShoalMemberSlow
-        expr: max by (job) (shoal_members_slow) > 0
+        expr: max by (job) (shoal_troubles{kind="slow"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -72,12 +74,13 @@ groups:
         labels:
           severity: warning
         annotations:
+          cause: old_backup
           summary: "{{ $labels.job }}: the newest backup is older than two intervals"
           description: >-
             `shoal backup --every` has stopped or fails. Its output has the cause.
 
       - alert: ShoalTombstonesDropped
-        expr: increase(shoal_store_markers_dropped_total[10m]) > 0 and shoal_members_down > 0
+        expr: shoal_troubles{kind="dropped_tombstones"} > 0
         labels:
           severity: warning
         annotations:
@@ -86,7 +89,7 @@ groups:
             Keys that were deleted at ONE may return from an owner that missed the deletion. Bring absent members back, or add memory.
 
       - alert: ShoalTombstonesDisplaceValues
-        expr: shoal_store_tombstone_pressure > 1
+        expr: shoal_troubles{kind="tombstone_pressure"} > 0
         for: 2m
         labels:
           severity: warning
@@ -102,13 +105,14 @@ groups:
         labels:
           severity: warning
         annotations:
+          cause: rebuilding|notice
           summary: "{{ $labels.instance }} has not rebuilt its memory for 5 minutes"
           description: >-
             It does not vote for some of the vnodes it owns, so these have one owner less. Its log tells what it waits
             for: most likely too few of their other owners are up.
 
       - alert: ShoalHintsDropped
-        expr: increase(shoal_hints_dropped_total[10m]) + increase(shoal_hints_expired_total[10m]) > 0
+        expr: shoal_troubles{kind="dropped_hints"} > 0
         labels:
           severity: warning
         annotations:
@@ -123,14 +127,14 @@ groups:
         labels:
           severity: critical
         annotations:
+          cause: other_ring
           summary: "{{ $labels.job }}: nodes hold different ring records"
           description: >-
             For longer than a change takes to spread, some nodes have another idea of who owns what. A node that cannot
             reach the others keeps an old record; two records of one epoch must never be.
 
-      # A node may count them before its first scrape, which `increase` does not see.
       - alert: ShoalVnodesLost
-        expr: increase(shoal_rebuild_lost_vnodes_total[15m]) > 0 or (shoal_rebuild_lost_vnodes_total > 0 and shoal_uptime_seconds < 900)
+        expr: max by (job, instance) (shoal_troubles{kind=~"lost_data|earlier_loss"}) > 0
         labels:
           severity: critical
         annotations:
@@ -139,11 +143,11 @@ groups:
             More owners of some vnodes lost their memory at once than their replicas allow for.
 
       - alert: ShoalCertificateExpires
-        expr: shoal_tls_certificate_expires_at_seconds - time() < 14 * 86400
+        expr: max by (job, instance) (shoal_troubles{kind=~"certificate_expires|certificate_expired"}) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: the TLS certificate expires in less than 14 days"
+          summary: "{{ $labels.instance }}: the TLS certificate or one of its issuers expires in less than 14 days"
           description: >-
             From then on no client and no peer trusts the node. Put a new certificate in the place of the old one: the node
             takes it over by itself.
@@ -154,31 +158,32 @@ groups:
         labels:
           severity: warning
         annotations:
+          cause: region_down
           summary: "{{ $labels.instance }}: no link to region {{ $labels.region }}"
           description: >-
             Writes do not cross, and deletions wait in memory. shoal status names the cause.
 
       - alert: ShoalRegionBehind
-        expr: shoal_region_behind_seconds > 120
+        expr: shoal_troubles{kind="region_behind"} > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: comparisons with region {{ $labels.region }} are behind"
+          summary: "{{ $labels.instance }}: comparisons with another region are behind"
           description: >-
             A link or an owner in either region is down, or region_rate is too low.
 
       - alert: ShoalRegionGap
-        expr: increase(shoal_region_gaps_total[10m]) > 0
+        expr: shoal_troubles{kind="region_gap"} > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: region {{ $labels.region }} dropped deletions before they arrived"
+          summary: "{{ $labels.instance }}: another region dropped deletions before they arrived"
           description: >-
             Expect misses, or stale values if region_gap is keep. More memory there bridges a longer outage.
 
       - alert: ShoalSlowReads
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(shoal_request_duration_seconds_bucket{operation="get"}[5m]))) > 0.01
+        expr: max by (job) (shoal_troubles{kind="slow_reads"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -188,7 +193,7 @@ groups:
             The dashboard's rows Latency and Process tell whether one node or one level is slow, or all of them.
 
       - alert: ShoalFlashErrors
-        expr: sum by (job, instance) (increase(shoal_flash_errors_total[10m])) > 0
+        expr: shoal_troubles{kind="flash_failing"} > 0
         labels:
           severity: warning
         annotations:
@@ -197,7 +202,7 @@ groups:
             Each failure evicts values, and other owners answer for them. The node's log has the cause.
 
       - alert: ShoalFlashSlow
-        expr: rate(shoal_flash_read_seconds_total[5m]) / rate(shoal_flash_reads_total[5m]) > 0.01
+        expr: shoal_troubles{kind="flash_slow"} > 0
         for: 10m
         labels:
           severity: warning
@@ -207,7 +212,7 @@ groups:
             The device is overloaded or failing. More memory or more nodes spare it reads.
 
       - alert: ShoalFlashRefusesValues
-        expr: rate(shoal_flash_refused_total[15m]) > 0
+        expr: max_over_time(shoal_troubles{kind="flash_refuses"}[15m]) > 0
         for: 1h
         labels:
           severity: info
@@ -217,20 +222,33 @@ groups:
             The device is slow, or has reached flash_write_rate. These values are evicted.
 
       - alert: ShoalHotKeys
-        expr: max by (job) (shoal_hot_keys) > 0
+        expr: max by (job) (shoal_troubles{kind="hot_keys"}) > 0
         for: 15m
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} keys are hot"
+          summary: "{{ $labels.job }}: keys are hot"
           description: >-
             Copies answer their reads at ONE. The command shoal hotkeys names the keys and shows what copies save.
 
       - alert: ShoalWrongPasswords
-        expr: sum by (job) (increase(shoal_auth_refused_total{reason=~"wrong|revoked"}[10m])) > 100
+        expr: max by (job) (shoal_troubles{kind="failed_logins"}) > 0
+        for: 2m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.job }}: clients show passwords or tokens that are nobody's"
           description: >-
-            A client was forgotten when a token changed, or somebody guesses. The label door tells where.
+            A client was forgotten when a token changed, or somebody guesses. The label door of
+            shoal_auth_refused_total tells where.
+
+      # The kinds that are left out have alerts of their own.
+      - alert: ShoalDegraded
+        expr: max by (job, kind) (shoal_troubles{effect="degrades", kind!~"dead|silent|undialled|wrong_secret|slow|rebuilding|failed_requests|disk_failing|lost_data|other_ring|certificate_expired|region_down|region_behind|flash_failing"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: a node needs attention: {{ $labels.kind }}"
+          description: >-
+            `shoal status` names the node and the remedy.

@@ -102,6 +102,12 @@ impl RunningNode {
         counter.inc_by(total.saturating_sub(counter.get()));
     }
 
+    /// Tells its diagnosis why changes of its files were `refused`, and whether it lets all in for an empty tokens file.
+    #[doc(hidden)]
+    pub fn note_files(&self, refused: Vec<String>, lacks_tokens: bool) {
+        self.info.note_files(refused, lacks_tokens);
+    }
+
     /// The node's own copy, for callers in the same process.
     #[must_use]
     pub fn local(&self) -> Arc<LocalReplica> {

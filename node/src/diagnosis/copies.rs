@@ -1,6 +1,6 @@
 //! A cluster that has too few members for its setting `replicas`, as when all nodes name one seed.
 
-use super::{Cause, names};
+use super::{Cause, kinds::Kind, names};
 use shoal_membership::{ClusterView, NodeInfo};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +41,6 @@ impl FewCopies {
                 &format!(": a node that is no seed holds no keys until it joins ({})", names(gateways));
             format!("Run `shoal plan --join {} --apply`", gateways.join(" --join "))
         };
-        Cause { kind: "few_copies".into(), nodes: gateways.clone(), problem, remedy: Some(remedy) }
+        Cause { kind: Kind::FewCopies.name().into(), nodes: gateways.clone(), problem, remedy: Some(remedy) }
     }
 }

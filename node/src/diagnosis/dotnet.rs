@@ -2,19 +2,18 @@
 //!
 //! The library does not name itself to a sentinel. So each of its connections to the standalone port of a member with Sentinel counts.
 
-use super::{
-    Details, Facts, Node,
-    findings::{Finding, Kind},
-    names,
-};
+use super::{Details, Facts, Node, findings::Finding, kinds::Kind, names};
+use shoal_peer::message::Troubles;
 
 /// Gateways are left out: all their clients may have the same loopback address.
 pub(super) fn findings<'a>(facts: &'a Facts, details: &Details) -> Vec<Finding<'a>> {
-    let told = Vec::from_iter(facts.members().filter_map(|node| Some((node, details.dotnet.get(&node.id)?))));
+    let told =
+        Vec::from_iter(facts.members().filter_map(|node| Some((node, details.troubles.get(&node.id)?))));
     let is_at_several =
-        |host: &String| told.iter().filter(|(_, (hosts, _))| hosts.contains(host)).count() > 1;
-    let finding = |(node, (hosts, has_sentinel)): &(&'a Node, &(Vec<String>, bool))| {
-        let hosts = Vec::from_iter(hosts.iter().filter(|host| *has_sentinel || is_at_several(host)).cloned());
+        |host: &String| told.iter().filter(|(_, it)| it.dotnet_hosts.contains(host)).count() > 1;
+    let finding = |(node, Troubles { dotnet_hosts, has_sentinel, .. }): &(&'a Node, &Troubles)| {
+        let hosts =
+            Vec::from_iter(dotnet_hosts.iter().filter(|host| *has_sentinel || is_at_several(host)).cloned());
         let problem = format!(
             "serves StackExchange.Redis of {}, which reorders commands and loses TTLs if it uses Sentinel or several addresses",
             names(&hosts)
@@ -35,9 +34,10 @@ mod tests {
         let node = |id: &String| Node { id: id.clone(), is_member: id.starts_with('m'), ..Node::default() };
         let facts = Facts { nodes: ids.iter().map(node).collect(), ..Facts::default() };
         let told = nodes.map(|(host, has_sentinel)| {
-            (Vec::from_iter(host.split_whitespace().map(String::from)), has_sentinel)
+            let dotnet_hosts = Vec::from_iter(host.split_whitespace().map(String::from));
+            Troubles { dotnet_hosts, has_sentinel, ..Troubles::default() }
         });
-        let details = Details { dotnet: ids.into_iter().zip(told).collect(), ..Details::default() };
+        let details = Details { troubles: ids.into_iter().zip(told).collect(), ..Details::default() };
         findings(&facts, &details).iter().map(|it| it.node.id.clone()).collect()
     }
 

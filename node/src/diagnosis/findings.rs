@@ -1,74 +1,18 @@
 //! What is wrong with each node, and what mends it.
 
-use super::{Details, Facts, Node, vitals};
+use super::{
+    Details, Facts, Node,
+    kinds::{Degrades, Kind},
+    troubles, vitals,
+};
 use std::time::Duration;
 
 /// A node's failures count from one request in so many.
 const NOTABLE_FAILURES: u64 = 100;
-
-/// The gravest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
-    WrongSecret,
-    Undialled,
-    Dead,
-    Silent,
-    NoGossip,
-    CrashLoop,
-    LostData,
-    DiskFailing,
-    MemoryFull,
-    RefusedConnections,
-    EvictedConnections,
-    FailedHandshakes,
-    FailedLogins,
-    ForbiddenRequests,
-    OverQuota,
-    Slow,
-    Notice,
-    RefusedSecret,
-    RefusedCluster,
-    Rebuilding,
-    FailedRequests,
-    RefusedCommands,
-    UnsafeClient,
-    OtherSettings,
-    Proxied,
-    EarlierLoss,
-}
-
-impl Kind {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::WrongSecret => "wrong_secret",
-            Self::Undialled => "undialled",
-            Self::Dead => "dead",
-            Self::Silent => "silent",
-            Self::NoGossip => "no_gossip",
-            Self::CrashLoop => "crash_loop",
-            Self::LostData => "lost_data",
-            Self::DiskFailing => "disk_failing",
-            Self::MemoryFull => "memory_full",
-            Self::RefusedConnections => "refused_connections",
-            Self::EvictedConnections => "evicted_connections",
-            Self::FailedHandshakes => "failed_handshakes",
-            Self::FailedLogins => "failed_logins",
-            Self::ForbiddenRequests => "forbidden_requests",
-            Self::OverQuota => "over_quota",
-            Self::Slow => "slow",
-            Self::Notice => "notice",
-            Self::RefusedSecret => "refused_secret",
-            Self::RefusedCluster => "refused_cluster",
-            Self::Rebuilding => "rebuilding",
-            Self::FailedRequests => "failed_requests",
-            Self::RefusedCommands => "refused_commands",
-            Self::UnsafeClient => "unsafe_client",
-            Self::OtherSettings => "other_settings",
-            Self::Proxied => "proxied",
-            Self::EarlierLoss => "earlier_loss",
-        }
-    }
-}
+/// They are a warning from one in so many.
+const RARE_FAILURES: u64 = 1_000;
+/// Fewer events may be chance, or an operator's typing errors.
+pub(super) const FEWEST: u64 = 5;
 
 pub(super) struct Finding<'a> {
     pub(super) kind: Kind,
@@ -83,31 +27,16 @@ impl<'a> Finding<'a> {
         Self { kind, node, problem, remedy: Some(remedy.into()) }
     }
 
-    /// Neither a stranger's gossip nor a gateway's own trouble harms the keys. Clients that fail count at any node.
     pub(super) fn degrades(&self) -> bool {
-        match self.kind {
-            Kind::RefusedSecret
-            | Kind::RefusedCluster
-            | Kind::RefusedCommands
-            | Kind::UnsafeClient
-            | Kind::OtherSettings
-            | Kind::Proxied
-            | Kind::EarlierLoss => false,
-            Kind::FailedRequests
-            | Kind::RefusedConnections
-            | Kind::EvictedConnections
-            | Kind::FailedHandshakes
-            | Kind::FailedLogins
-            | Kind::ForbiddenRequests
-            | Kind::OverQuota => true,
-            _ => self.node.is_member,
+        match self.kind.degrades() {
+            Degrades::Always => true,
+            Degrades::OnMembers => self.node.is_member,
+            Degrades::Never => false,
         }
     }
 
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.kind == other.kind
-            && (!matches!(self.kind, Kind::Notice | Kind::RefusedCommands | Kind::OtherSettings)
-                || self.problem == other.problem)
+        self.kind == other.kind && (!self.kind.has_subjects() || self.problem == other.problem)
     }
 }
 
@@ -120,6 +49,7 @@ pub(super) fn all<'a>(facts: &'a Facts, details: &Details, is_available: bool) -
         findings.extend(from_symptoms(node, is_alone));
     }
     findings.extend(vitals::findings(facts, details));
+    findings.extend(troubles::findings(facts, details));
     findings.extend(super::dotnet::findings(facts, details));
     findings.sort_by_key(|finding| finding.kind);
     findings
@@ -211,9 +141,11 @@ fn from_symptoms(node: &Node, is_alone: bool) -> Vec<Finding<'_>> {
         find(Kind::RefusedCluster, "refuses the gossip of a node of another cluster".into(), Some(remedy));
     }
     let (failed, all) = (symptoms.failed_requests, symptoms.requests.max(symptoms.failed_requests));
-    if is_notable(failed, all) {
+    let is_rare = !is_notable(failed, all);
+    if !is_rare || failed >= FEWEST.max(all / RARE_FAILURES) {
+        let kind = if is_rare { Kind::RareFailures } else { Kind::FailedRequests };
         let remedy = "`shoal top` shows them and their errors";
-        find(Kind::FailedRequests, format!("has failed {failed} of its last {all} requests"), Some(remedy));
+        find(kind, format!("has failed {failed} of its last {all} requests"), Some(remedy));
     }
     findings
 }

@@ -1,21 +1,28 @@
-//! Pure: the verdict on a cluster, its causes, and what mends each. `shoal status`, the page and refused commands show it.
+//! Pure: the verdict on a cluster, its causes, and what mends each. `shoal status`, the page and refused commands show it,
+//! and the alerts ask for its counts.
 //!
 //! It is public only for the `shoal` command, and no part of the supported API.
 
 mod copies;
 mod dotnet;
 mod findings;
+mod kinds;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
+mod troubles;
 mod vitals;
 pub mod wire;
 
 pub(crate) use copies::FewCopies;
+#[doc(hidden)]
+pub use troubles::EXPIRES_SOON;
+pub(crate) use troubles::{Counts, Readings, SLOW_READ};
 
 use findings::Finding;
+use kinds::{Degrades, Kind};
 use serde::Serialize;
-use shoal_peer::message::{Symptoms, Vitals};
+use shoal_peer::message::{Symptoms, Troubles, Vitals};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The most causes that are told, and the most nodes that one sentence names.
@@ -62,10 +69,9 @@ pub struct Node {
 /// What only a node can add to the [`Facts`], which the command also derives from the status of an older release.
 #[derive(Debug, Default)]
 pub(crate) struct Details {
-    /// The hosts of StackExchange.Redis at each node's standalone port, and whether the node has a Sentinel port.
-    pub(crate) dotnet: BTreeMap<String, (Vec<String>, bool)>,
     /// Of each node that tells.
     pub(crate) vitals: BTreeMap<String, Vitals>,
+    pub(crate) troubles: BTreeMap<String, Troubles>,
     /// The members that answer, and whose gossip does not arrive.
     pub(crate) unheard: Vec<String>,
     pub(crate) few_copies: Option<FewCopies>,
@@ -80,7 +86,7 @@ pub struct Diagnosis {
     pub summary: String,
     /// The gravest first.
     pub causes: Vec<Cause>,
-    /// The share of the recent requests that have failed, from 0 to 1.
+    /// The share of the recent requests that have failed through no fault of their clients, from 0 to 1.
     pub failed_requests_ratio: f64,
 }
 
@@ -111,19 +117,18 @@ impl Facts {
         let nodes = Vec::from_iter(voters().filter(|node| !node.is_live).map(|node| node.id.clone()));
         let (all, reached) = (voters().count(), voters().count() - nodes.len());
         (all > 0 && 2 * reached <= all).then(|| Cause {
-            kind: "lost_majority".into(),
+            kind: Kind::LostMajority.name().into(),
             problem: format!("this node reaches {reached} of {all} members, which is no majority"),
             remedy: Some(RECOVER.into()),
             nodes,
         })
     }
 
-    fn failed_requests_ratio(&self, details: &Details) -> f64 {
-        let refused: f64 = details.vitals.values().map(|it| vitals::refused_requests(it) as f64).sum();
+    fn failed_requests_ratio(&self) -> f64 {
         let all: f64 = self.nodes.iter().map(|node| node.symptoms.requests as f64).sum();
         let failed: f64 = self.nodes.iter().map(|node| node.symptoms.failed_requests as f64).sum();
         // A failure is counted before its request is.
-        (failed + refused) / (all.max(failed) + refused).max(1.0)
+        failed / all.max(failed).max(1.0)
     }
 }
 
@@ -135,6 +140,22 @@ impl Diagnosis {
     }
 
     pub(crate) fn with_details(facts: &Facts, details: &Details) -> Self {
+        let mut diagnosis = Self::with_all_causes(facts, details);
+        diagnosis.causes.truncate(CAUSES);
+        diagnosis
+    }
+
+    /// Each kind of trouble, whether it can degrade the verdict, and how many nodes it concerns.
+    pub(crate) fn counts(facts: &Facts, details: &Details) -> Vec<(&'static str, bool, usize)> {
+        let causes = Self::with_all_causes(facts, details).causes;
+        let count = |name| causes.iter().filter(|it| it.kind == name).map(|it| it.nodes.len().max(1)).sum();
+        Kind::ALL
+            .iter()
+            .map(|kind| (kind.name(), kind.degrades() != Degrades::Never, count(kind.name())))
+            .collect()
+    }
+
+    fn with_all_causes(facts: &Facts, details: &Details) -> Self {
         let lost_majority = facts.lost_majority();
         let is_available = lost_majority.is_none() && facts.keys_without_quorum == 0.0;
         let findings = findings::all(facts, details, is_available);
@@ -155,8 +176,8 @@ impl Diagnosis {
         Self {
             verdict: verdict.into(),
             summary: summary(facts),
-            causes: lost_majority.into_iter().chain(causes).take(CAUSES).collect(),
-            failed_requests_ratio: facts.failed_requests_ratio(details),
+            causes: lost_majority.into_iter().chain(causes).collect(),
+            failed_requests_ratio: facts.failed_requests_ratio(),
         }
     }
 
@@ -169,7 +190,7 @@ impl Diagnosis {
     /// The cause that keeps the members from agreeing on any change.
     #[must_use]
     pub fn lost_majority(&self) -> Option<&Cause> {
-        self.causes.iter().find(|cause| cause.kind == "lost_majority")
+        self.causes.iter().find(|cause| cause.kind == Kind::LostMajority.name())
     }
 
     /// The verdict, and then a line for each cause. They may hold any text that a node has sent.
@@ -207,7 +228,10 @@ fn summary(facts: &Facts) -> String {
 
 /// One cause for like findings, so that a lost zone does not push all others off the screen.
 fn merged(like: &[Finding<'_>]) -> Cause {
-    let nodes = Vec::from_iter(like.iter().map(|finding| finding.node.id.clone()));
+    let mut nodes = Vec::new();
+    for Finding { node, .. } in like {
+        nodes.extend((!nodes.contains(&node.id)).then(|| node.id.clone()));
+    }
     let Finding { kind, node, problem, remedy } = &like[0];
     let problem = match &nodes[1..] {
         [] => format!("{} {problem}", node.id),

@@ -89,18 +89,18 @@ fn different_notices_stay_apart_up_to_a_bound() {
 }
 
 #[test]
-fn vitals_name_their_cause_and_degrade_if_clients_or_keys_suffer() {
+fn vitals_name_their_cause_and_the_mistakes_of_clients_degrade_nothing() {
     use crate::test_support::node_id;
     type Fault = fn(&mut Vitals);
     let cases: [(Fault, &str); 14] = [
         (|it| it.refused_connections = 5, "DEGRADED refused_connections n1"),
         (|it| (it.refused_connections, it.connections) = (5, 501), "OK"),
-        (|it| it.evicted_connections = 5, "DEGRADED evicted_connections n1"),
-        (|it| it.failed_handshakes = 5, "DEGRADED failed_handshakes n1"),
-        (|it| it.failed_logins = 5, "DEGRADED failed_logins n1"),
+        (|it| it.evicted_connections = 5, "OK evicted_connections n1"),
+        (|it| it.failed_handshakes = 5, "OK failed_handshakes n1"),
+        (|it| it.failed_logins = 5, "OK failed_logins n1"),
         (|it| it.failed_logins = 4, "OK"),
-        (|it| it.forbidden_requests = 5, "DEGRADED forbidden_requests n1"),
-        (|it| it.over_quota = 5, "DEGRADED over_quota n1"),
+        (|it| it.forbidden_requests = 5, "OK forbidden_requests n1"),
+        (|it| it.over_quota = 5, "OK over_quota n1"),
         (|it| it.loss = Some((8, Duration::ZERO)), "DEGRADED lost_data n1"),
         (|it| it.loss = Some((8, Duration::from_secs(600))), "OK earlier_loss n1"),
         (|it| it.restarts = vec![(node_id(0), 2), (node_id(2), 3)], "DEGRADED crash_loop n2"),
@@ -112,12 +112,78 @@ fn vitals_name_their_cause_and_degrade_if_clients_or_keys_suffer() {
         let usual = Vitals { settings: vec![("on_loss".into(), "reset".into())], ..Vitals::default() };
         let mut vitals = BTreeMap::from(["n0", "n1", "n2"].map(|id| (id.to_owned(), usual.clone())));
         fault(vitals.get_mut("n1").unwrap());
-        let Diagnosis { verdict, causes, .. } =
-            Diagnosis::with_details(&healthy(3), &Details { vitals, ..Details::default() });
-        assert_eq!(
-            causes.iter().fold(verdict, |text, it| format!("{text} {} {}", it.kind, names(&it.nodes))),
-            expected
-        );
+        assert_eq!(in_short(&healthy(3), &Details { vitals, ..Details::default() }), expected);
+    }
+}
+
+/// The verdict, and each cause with its nodes. The metric must count the same.
+fn in_short(facts: &Facts, details: &Details) -> String {
+    let Diagnosis { verdict, causes, .. } = Diagnosis::with_details(facts, details);
+    let counted = Diagnosis::counts(facts, details).into_iter().filter(|(.., count)| *count > 0);
+    assert!(
+        counted.map(|(kind, _, count)| (kind, count)).eq(causes.iter().map(|it| (&*it.kind, it.nodes.len())))
+    );
+    causes.iter().fold(verdict, |text, it| format!("{text} {} {}", it.kind, names(&it.nodes)))
+}
+
+#[test]
+fn what_a_node_reads_off_itself_is_a_cause() {
+    use shoal_proto::types::RegionStatus;
+    type Fault = fn(&mut Readings);
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    let cases: [(Fault, &str); 21] = [
+        (|_| (), "OK"),
+        (|it| it.certificate_left = Some(Duration::ZERO), "DEGRADED certificate_expired n1"),
+        (|it| it.certificate_left = Some(13 * DAY), "OK certificate_expires n1"),
+        (|it| it.refused_files = vec!["TLS".into()], "DEGRADED refused_files n1"),
+        (|it| it.lacks_tokens = true, "OK no_tokens n1"),
+        (|it| it.ten_minutes.wrong_passwords = 30, "OK failed_logins n1"),
+        (|it| it.regions[0].problem = Some("refused".into()), "DEGRADED region_down n1"),
+        (|it| (it.regions[0].behind, it.uptime) = (None, DAY), "DEGRADED region_behind n1"),
+        (|it| it.regions[0].behind = None, "OK"),
+        (|it| it.ten_minutes.region_gaps = 1, "OK region_gap n1"),
+        (|it| it.other_ring = Some(("n0".into(), DAY)), "DEGRADED other_ring n1"),
+        (|it| it.other_ring = Some(("n0".into(), Duration::from_secs(10))), "OK"),
+        (|it| it.tombstone_pressure = 1.1, "OK tombstone_pressure n1"),
+        (|it| (it.ten_minutes.dropped_tombstones, it.misses_members) = (1, true), "OK dropped_tombstones n1"),
+        (|it| it.ten_minutes.dropped_hints = 1, "OK dropped_hints n1"),
+        (|it| it.ten_minutes.flash_errors = 1, "DEGRADED flash_failing n1"),
+        (|it| (it.minute.flash_reads, it.minute.flash_read_nanos) = (10, 110_000_000), "OK flash_slow n1"),
+        (|it| it.minute.flash_refused = 1, "OK flash_refuses n1"),
+        (|it| (it.minute.reads, it.minute.slow_reads) = (1_000, 11), "OK slow_reads n1"),
+        (|it| (it.minute.reads, it.minute.slow_reads) = (1_000, 10), "OK"),
+        (|it| it.hot_keys = 1, "OK hot_keys n1"),
+    ];
+    for (fault, expected) in cases {
+        let behind = Some(Duration::from_secs(5));
+        let region =
+            RegionStatus { name: "us".into(), problem: None, lag: None, behind, backlog_bytes: 0, gaps: 0 };
+        let mut readings =
+            Readings { certificate_left: Some(15 * DAY), regions: vec![region], ..Readings::default() };
+        fault(&mut readings);
+        let troubles = [("n1".into(), Troubles { found: readings.troubles(), ..Troubles::default() })].into();
+        assert_eq!(in_short(&healthy(3), &Details { troubles, ..Details::default() }), expected);
+    }
+}
+
+#[test]
+fn only_the_newest_backup_counts_and_not_for_ever() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    for (ages, expected) in [([9, 1], "OK"), ([9, 3], "OK old_backup n1"), ([900, 300], "OK")] {
+        let of = |node: usize| Troubles { backup: Some((ages[node] * HOUR, HOUR)), ..Troubles::default() };
+        let troubles = [0, 1].map(|node| (format!("n{node}"), of(node))).into();
+        assert_eq!(in_short(&healthy(3), &Details { troubles, ..Details::default() }), expected);
+    }
+}
+
+#[test]
+fn failures_warn_from_one_in_a_thousand_and_degrade_from_one_in_a_hundred() {
+    for (failed_requests, expected) in
+        [(9, "OK"), (10, "OK rare_failures n0"), (100, "DEGRADED failed_requests n0")]
+    {
+        let mut facts = healthy(3);
+        facts.nodes[0].symptoms = Symptoms { requests: 10_000, failed_requests, ..Symptoms::default() };
+        assert_eq!(in_short(&facts, &Details::default()), expected);
     }
 }
 

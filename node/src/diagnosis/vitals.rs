@@ -2,14 +2,15 @@
 
 use super::{
     Details, Facts, Node,
-    findings::{Finding, Kind, is_notable, whole_seconds},
+    findings::{FEWEST, Finding, is_notable, whole_seconds},
+    kinds::Kind,
     names,
 };
 use shoal_peer::message::{RefusedCommands, Vitals};
 use std::time::Duration;
 
-/// Fewer refusals may be an operator's typing errors.
-const FEWEST_REFUSALS: u64 = 5;
+pub(super) const CHECK_PASSWORDS: &str =
+    "`ACL LOG` there names the clients; give all nodes the same password_file and tokens_file";
 /// So many restarts within minutes are no upgrade.
 const CRASH_LOOP: u64 = 3;
 /// A loss degrades the verdict for so long. Nothing mends it, and it stays listed.
@@ -47,13 +48,13 @@ fn refusals<'a>(node: &'a Node, vitals: &Vitals) -> impl Iterator<Item = Finding
             Kind::FailedHandshakes,
             (vitals.failed_handshakes, connections),
             "connections in the TLS handshake",
-            "Check the certificates; shoal_tls_handshakes_failed_total has the reasons",
+            "Its log names the clients and the reasons",
         ),
         (
             Kind::FailedLogins,
             (vitals.failed_logins, connections),
             "logins with a wrong password",
-            "`ACL LOG` there names the clients; give all nodes the same password_file and tokens_file",
+            CHECK_PASSWORDS,
         ),
         (
             Kind::ForbiddenRequests,
@@ -68,9 +69,8 @@ fn refusals<'a>(node: &'a Node, vitals: &Vitals) -> impl Iterator<Item = Finding
             "`shoal quota list` shows the usage, and `shoal quota set` raises a limit",
         ),
     ];
-    let notable = rows
-        .into_iter()
-        .filter(|(_, (count, all), ..)| *count >= FEWEST_REFUSALS && is_notable(*count, *all));
+    let notable =
+        rows.into_iter().filter(|(_, (count, all), ..)| *count >= FEWEST && is_notable(*count, *all));
     notable.map(move |(kind, (count, _), what, remedy)| {
         Finding::new(kind, node, format!("has just turned away {count} {what}"), remedy)
     })
@@ -83,8 +83,8 @@ fn refused_commands<'a>(node: &'a Node, refused: &RefusedCommands) -> Finding<'a
     Finding::new(Kind::RefusedCommands, node, problem, remedy)
 }
 
-/// The requests that have failed before a coordinator counted them.
-pub(super) fn refused_requests(vitals: &Vitals) -> u64 {
+/// The requests that were refused before a coordinator counted them.
+fn refused_requests(vitals: &Vitals) -> u64 {
     vitals.forbidden_requests.saturating_add(vitals.over_quota)
 }
 

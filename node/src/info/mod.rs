@@ -13,6 +13,7 @@ mod survey;
 mod symptoms;
 mod tiers;
 mod traffic;
+mod troubles;
 mod vitals;
 
 use crate::{
@@ -53,7 +54,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
-use shoal_peer::message::{GetTierStats, Period, Symptoms, Vitals};
+use shoal_peer::message::{GetTierStats, Period, Symptoms, Troubles, Vitals};
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -85,13 +86,10 @@ pub(crate) struct NodeFacts {
     tiers: Survey<Vec<(NodeId, TierStats)>>,
     symptoms: Survey<Vec<(NodeId, Symptoms)>>,
     vitals: Survey<Vec<(NodeId, Vitals)>>,
+    troubles: Survey<Vec<(NodeId, Troubles)>>,
     traffic: Survey<Vec<(NodeId, Bytes)>>,
-    dotnet: Survey<Vec<(NodeId, DotnetHosts)>>,
     periods: Survey<Vec<(NodeId, Vec<Period>)>>,
 }
-
-/// The hosts of StackExchange.Redis at a node's standalone port, and whether the node has a Sentinel port.
-type DotnetHosts = (Vec<String>, bool);
 
 /// What there is to read of a node.
 pub(crate) struct Parts {
@@ -129,6 +127,7 @@ struct Pulse {
     recent: recent::Recent<6>,
     refusals: recent::Recent<7>,
     incidents: incidents::Incidents,
+    trends: troubles::Trends,
     history: history::History,
     samples: Samples,
     down_since: Vec<(NodeId, Duration)>,
@@ -147,8 +146,8 @@ impl NodeFacts {
             tiers: Survey::default(),
             symptoms: Survey::default(),
             vitals: Survey::default(),
+            troubles: Survey::default(),
             traffic: Survey::default(),
-            dotnet: Survey::default(),
             periods: Survey::default(),
         }
     }
@@ -192,6 +191,7 @@ impl NodeFacts {
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
             outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
             self.warn(&mut warnings, now);
+            self.follow_trends(now.duration_since(self.started));
             let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
             self.parts.hot.update(now.duration_since(before));
             self.parts.hot.hashes().into_iter().for_each(|hash| self.parts.local.store.note_hot(hash));
@@ -236,8 +236,8 @@ impl Reporter for NodeFacts {
         self.own_vitals()
     }
 
-    fn dotnet_hosts(&self) -> DotnetHosts {
-        (self.parts.resp.dotnet_hosts.connected(), self.parts.failover.config.sentinel.is_some())
+    fn troubles(&self) -> Troubles {
+        self.own_troubles()
     }
 
     fn encoded_traffic(&self) -> Vec<u8> {
@@ -504,7 +504,9 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn metrics_text(&self) -> String {
-        self.parts.metrics.text(scrape::families(&self.parts, &self.stats()))
+        let mut families = scrape::families(&self.parts, &self.stats());
+        families.push(self.troubles_family());
+        self.parts.metrics.text(families)
     }
 }
 

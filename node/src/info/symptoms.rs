@@ -4,10 +4,10 @@ use super::{NodeFacts, Parts, checks::keys_without_quorum_among, survey::call_ea
 use crate::{
     admin::{ClusterInfo as _, NodeStatus},
     diagnosis::{Details, Diagnosis, Facts, FewCopies, Node},
-    replica::Reporter as _,
+    metrics::Family,
 };
 use futures::future::join3;
-use shoal_peer::message::{GetDotnetHosts, GetSymptoms, GetVitals, Symptoms};
+use shoal_peer::message::{GetSymptoms, GetTroubles, GetVitals, Symptoms};
 use shoal_proto::types::NodeId;
 
 /// Fewer throttled requests are a short burst.
@@ -44,28 +44,45 @@ impl NodeFacts {
     }
 
     pub(super) async fn diagnose(&self) -> Diagnosis {
-        let Parts { cluster, peers, replicas, .. } = &self.parts;
+        let peers = &self.parts.peers;
         let mut unheard = self.linked_without_gossip();
         let asked = [self.living_others(|_| true), unheard.clone()].concat();
-        let (mut symptoms, mut vitals, mut dotnet) = join3(
+        let (mut symptoms, vitals, troubles) = join3(
             self.symptoms.answers(call_each(peers.clone(), asked.clone(), GetSymptoms)),
             self.vitals.answers(call_each(peers.clone(), asked.clone(), GetVitals)),
-            self.dotnet.answers(call_each(peers.clone(), asked, GetDotnetHosts)),
+            self.troubles.answers(call_each(peers.clone(), asked, GetTroubles)),
         )
         .await;
         // The stream to a frozen member stands for a while, too.
         unheard.retain(|member| symptoms.iter().any(|(node, _)| node == member));
-        let view = cluster.view();
-        symptoms.push((view.me().clone(), self.own_symptoms()));
-        vitals.push((view.me().clone(), self.own_vitals()));
-        dotnet.push((view.me().clone(), self.dotnet_hosts()));
-        let details = Details {
-            dotnet: dotnet.into_iter().map(|(node, told)| (node.to_string(), told)).collect(),
-            vitals: vitals.into_iter().map(|(node, vitals)| (node.to_string(), vitals)).collect(),
-            unheard: unheard.iter().map(NodeId::to_string).collect(),
-            few_copies: FewCopies::of(&view, *replicas),
-        };
+        symptoms.push((self.parts.cluster.me().node_id, self.own_symptoms()));
+        let mut details = self.own_details();
+        details.vitals.extend(vitals.into_iter().map(|(node, it)| (node.to_string(), it)));
+        details.troubles.extend(troubles.into_iter().map(|(node, it)| (node.to_string(), it)));
+        details.unheard = unheard.iter().map(NodeId::to_string).collect();
         Diagnosis::with_details(&self.facts(&symptoms, &unheard), &details)
+    }
+
+    fn own_details(&self) -> Details {
+        let view = self.parts.cluster.view();
+        Details {
+            vitals: [(view.me().to_string(), self.own_vitals())].into(),
+            troubles: [(view.me().to_string(), self.own_troubles())].into(),
+            unheard: Vec::new(),
+            few_copies: FewCopies::of(&view, self.parts.replicas),
+        }
+    }
+
+    /// The causes that this node finds without asking another. Prometheus asks each node.
+    pub(super) fn troubles_family(&self) -> Family {
+        let facts = self.facts(&[(self.parts.cluster.me().node_id, self.own_symptoms())], &[]);
+        let help =
+            "The causes of shoal status that this node finds by itself, and how many nodes each concerns";
+        let counts = Diagnosis::counts(&facts, &self.own_details());
+        counts.into_iter().fold(Family::gauge("troubles", help), |family, (kind, degrades, count)| {
+            let effect = if degrades { "degrades" } else { "warns" };
+            family.labelled(vec![("kind", kind.into()), ("effect", effect.into())], count)
+        })
     }
 
     /// The members that count as down, although streams to them stand.

@@ -210,6 +210,17 @@ impl Requests {
         all.filter(|it| it.durations.iter().any(|count| *count > 0)).collect()
     }
 
+    /// The reads that were answered, and those of them that took longer than `bound`, which is one of [`BOUNDS`].
+    pub(crate) fn reads_beyond(&self, bound: Duration) -> (u64, u64) {
+        let quick = BOUNDS.partition_point(|micros| Duration::from_micros(*micros) <= bound);
+        let first_rows = (0..FRONTENDS.len()).map(|it| it * KINDS + Operation::Get as usize * LEVELS);
+        let counts =
+            first_rows.flat_map(|first| first..first + LEVELS).map(|row| self.0.durations.at(row).counts());
+        counts.fold((0, 0), |(all, slow), it| {
+            (all + it.iter().sum::<u64>(), slow + it[quick..].iter().sum::<u64>())
+        })
+    }
+
     /// How many have failed through no fault of their client.
     pub(crate) fn failed(&self) -> u64 {
         let of_clients = [Failure::TagAhead as usize, Failure::Invalid as usize];

@@ -208,11 +208,9 @@ impl LocalReplica {
             Request::NoteResume(call) => {
                 Reply::NoteResume(self.vnodes.standing.lock().starts.note(&self.cluster.view(), call))
             }
-            Request::GetDotnetHosts(_) => {
-                Reply::GetDotnetHosts(self.reporter.get()?.upgrade()?.dotnet_hosts())
-            }
             Request::GetSymptoms(_) => Reply::GetSymptoms(self.reporter.get()?.upgrade()?.symptoms()),
             Request::GetVitals(_) => Reply::GetVitals(self.reporter.get()?.upgrade()?.vitals()),
+            Request::GetTroubles(_) => Reply::GetTroubles(self.reporter.get()?.upgrade()?.troubles()),
             Request::GetTraffic(_) => {
                 Reply::GetTraffic(self.reporter.get()?.upgrade()?.encoded_traffic().into())
             }

@@ -14,7 +14,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
-use shoal_peer::message::{Period, Symptoms, Vitals};
+use shoal_peer::message::{Period, Symptoms, Troubles, Vitals};
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, ReadAnswer, Refusal, ReplicaAnswer, Tag, Trust,
     UnixMicros, UnixMillis, Value, Version, Vnode, WriteAnswer,
@@ -39,10 +39,10 @@ pub trait Reporter: Send + Sync {
         Vitals::default()
     }
 
-    /// The hosts of StackExchange.Redis at its standalone port, and whether it has a Sentinel port.
+    /// What it finds wrong with itself.
     #[doc(hidden)]
-    fn dotnet_hosts(&self) -> (Vec<String>, bool) {
-        Default::default()
+    fn troubles(&self) -> Troubles {
+        Troubles::default()
     }
 
     /// Its recent requests, as an encoded `Traffic`.

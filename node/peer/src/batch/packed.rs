@@ -10,7 +10,8 @@ use super::{
 use crate::{
     message::{
         Absent, Capacity, Changes, Claim, Doubt, Entries, Grant, KeyPattern, LastUse, OldValue, Period,
-        PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms, TagRange, Vitals, Walk,
+        PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms, TagRange, Trouble, Troubles,
+        Vitals, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
@@ -204,6 +205,8 @@ structs! {
         connections, refused_connections, evicted_connections, failed_handshakes, failed_logins, forbidden_requests, over_quota,
         loss, restarts, proxied, settings, refused_commands
     }
+    Troubles { found, backup, dotnet_hosts, has_sentinel }
+    Trouble { kind, problem, remedy }
     RefusedCommands { count, reason, remedy, last, ago }
 }
 

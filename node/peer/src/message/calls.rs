@@ -2,7 +2,7 @@
 
 use super::{
     Absent, Call, Capacity, Changes, Claim, Doubt, Entries, Grant, HashedKey, LastUse, OldValue, Period,
-    PopularKey, Progress, Refetched, Standing, Symptoms, Vitals, Walk,
+    PopularKey, Progress, Refetched, Standing, Symptoms, Troubles, Vitals, Walk,
 };
 use crate::{
     batch::{Packed, Source},
@@ -209,14 +209,14 @@ calls! {
     82 GetUnsaved -> Option<(u64, String)>;
     /// What is wrong with the node, for an operator who asks another one.
     83 GetSymptoms -> Symptoms;
-    /// Hosts of StackExchange.Redis at the node's standalone port, and whether the node has a Sentinel port.
-    99 GetDotnetHosts -> (Vec<String>, bool);
     /// The message `Traffic` of `diagnostics.proto`, encoded. The node then samples its callers for a while.
     84 GetTraffic -> Bytes;
     /// The node's requests of the last minutes.
     85 GetHistory -> Vec<Period>;
     /// What else a diagnosis needs of the node.
     90 GetVitals -> Vitals;
+    /// What the node finds wrong with itself.
+    97 GetTroubles -> Troubles;
 }
 
 /// What clients subscribe to.

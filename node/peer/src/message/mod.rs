@@ -17,7 +17,8 @@ pub use claims::{Claim, Grant};
 pub use doubts::{Doubt, KeyPattern, TagRange};
 pub use popular::{HashedKey, PopularKey, Refetched};
 pub use replies::{
-    Absent, Capacity, LastUse, OldValue, Period, Progress, RefusedCommands, Standing, Symptoms, Vitals,
+    Absent, Capacity, LastUse, OldValue, Period, Progress, RefusedCommands, Standing, Symptoms, Trouble,
+    Troubles, Vitals,
 };
 pub use walks::{Changes, Entries, Walk};
 

@@ -130,6 +130,30 @@ pub struct Vitals {
     pub refused_commands: Vec<RefusedCommands>,
 }
 
+/// What a node finds wrong with itself. The node judges, so a new kind of trouble needs no new field.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Troubles {
+    /// In no order.
+    pub found: Vec<Trouble>,
+    /// The age of the last backup that it has heard of, and the interval of backups. Another node may know a later one.
+    pub backup: Option<(Duration, Duration)>,
+    /// The hosts of StackExchange.Redis at its standalone port. Whether they are safe depends on the other nodes.
+    pub dotnet_hosts: Vec<String>,
+    /// Whether it has a Sentinel port.
+    pub has_sentinel: bool,
+}
+
+/// One of [`Troubles`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trouble {
+    /// A word for programs.
+    pub kind: String,
+    /// With the node as the subject.
+    pub problem: String,
+    /// What mends it.
+    pub remedy: String,
+}
+
 /// The commands that a node has refused for one reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedCommands {

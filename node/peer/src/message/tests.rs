@@ -84,7 +84,6 @@ fn samples() -> Vec<(Request, Reply)> {
             NoteResume { node: NodeId::new("a").unwrap(), previous: 1, start: 2 }.into(),
             Reply::NoteResume(true),
         ),
-        (GetDotnetHosts.into(), Reply::GetDotnetHosts((vec!["10.0.0.1".into()], true))),
         (GetUnsaved.into(), Reply::GetUnsaved(Some((2, "full".into())))),
         (
             GetSymptoms.into(),
@@ -96,6 +95,15 @@ fn samples() -> Vec<(Request, Reply)> {
                 over_quota: 1,
                 loss: Some((2, Duration::from_secs(3))),
                 ..Vitals::default()
+            }),
+        ),
+        (
+            GetTroubles.into(),
+            Reply::GetTroubles(Troubles {
+                found: vec![Trouble { kind: "k".into(), problem: "p".into(), remedy: "r".into() }],
+                backup: Some((Duration::from_secs(1), Duration::from_secs(2))),
+                dotnet_hosts: vec!["10.0.0.1".into()],
+                has_sentinel: true,
             }),
         ),
         (GetTraffic.into(), Reply::GetTraffic("traffic".into())),

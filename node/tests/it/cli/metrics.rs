@@ -300,6 +300,31 @@ async fn the_dashboard_and_the_alerts_ask_for_what_is_exported() {
     }
 }
 
+/// The alerts that name no cause of the verdict, or one that it lacks.
+fn without_cause(alerts: &str, kinds: &BTreeSet<&str>) -> Vec<String> {
+    let lacks_cause = |rule: &&str| {
+        let field = |name| rule.lines().find_map(|line| line.trim().strip_prefix(name));
+        let selector = field("expr: ").and_then(|it| it.split_once("shoal_troubles{")?.1.split_once("kind"));
+        let named = selector.and_then(|(_, rest)| rest.split('"').nth(1)).or(field("cause: "));
+        named.is_none_or(|named| named.split('|').any(|kind| !kinds.contains(kind)))
+    };
+    alerts.split("- alert: ").skip(1).filter(lacks_cause).map(|rule| word_at(rule).to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_alert_has_a_cause_in_the_verdict() {
+    let text = TestCluster::start(1).await.info(0).metrics_text();
+    let kinds = text.lines().filter_map(|line| Some(word_at(line.strip_prefix("shoal_troubles{kind=\"")?)));
+    let (kinds, alerts) = (BTreeSet::from_iter(kinds), read("node/deploy/grafana/alerts.yml"));
+    assert!(alerts.matches("- alert: ").count() > 20, "too few alerts were found");
+    assert_eq!(without_cause(&alerts, &kinds), [""; 0]);
+
+    // The check must find what is planted.
+    let planted = "- alert: A\n expr: shoal_hints > 0\n- alert: B\n expr: shoal_troubles{kind=~\"dead|bored\"}\n\
+                   - alert: C\n expr: shoal_hints\n cause: bored\n- alert: D\n expr: shoal_hints\n cause: dead";
+    assert_eq!(without_cause(planted, &kinds), ["A", "B", "C"]);
+}
+
 /// What the code in a document names that no node exports.
 fn unknown_in(document: &str, exported: &Exported) -> Vec<String> {
     let code = document.split('`').skip(1).step_by(2);

@@ -4,12 +4,15 @@ use crate::{
     members::processes::Processes,
     protocols::databases::{ask, check},
     support::{
+        certificates::{Authority, LOOPBACK},
         child::{diagnosed, run},
         cluster::{TestCluster, connect, eventually, for_edits},
         raw::Raw,
         relay::{self, Fate},
     },
 };
+use shoal_node::tls::Tls;
+use std::sync::Arc;
 
 /// Whether the first node lists a cause of this kind with this text.
 async fn lists(cluster: &TestCluster, kind: &str, text: &str) -> bool {
@@ -51,6 +54,7 @@ async fn it_tells_whom_another_node_turns_away_and_how_its_settings_differ() {
         })
         .await;
     }
+    diagnosed(cluster.nodes[0].config.listen.grpc, "OK: ", "").await;
     check(client, "CONFIG SET max_clients 1 read_consistency ALL", "OK").await;
     eventually("connections are refused", async || {
         Raw::connect(cluster.resp(1)).await;
@@ -92,4 +96,19 @@ async fn it_tells_what_a_proxy_for_http2_disables() {
         cluster.start_node(i).await;
     }
     eventually("the proxy shows", async || lists(&cluster, "proxied", "edits at ONE").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_tells_what_another_node_finds_wrong_with_itself_and_so_does_the_metric_there() {
+    let authority = Authority::new("ours");
+    let mut cluster = TestCluster::prepare(2, |config| config.tls = authority.tls());
+    let ending = authority.node_with(authority.sign_for(LOOPBACK, std::time::Duration::from_secs(3600)));
+    cluster.nodes[1].config.tls = Some(Arc::new(Tls::new(&ending).unwrap()));
+    for i in 0..2 {
+        cluster.start_node(i).await;
+    }
+    eventually("it warns", async || lists(&cluster, "certificate_expires", "within a day").await).await;
+    let counts =
+        [0, 1].map(|i| cluster.metric(i, r#"shoal_troubles{kind="certificate_expires",effect="warns"}"#));
+    assert_eq!(counts, [0, 1]);
 }

@@ -10,6 +10,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, SystemTime},
 };
 
 /// Where the nodes of tests are.
@@ -46,6 +47,11 @@ impl Authority {
     /// One whose time is over.
     pub(crate) fn sign_expired(&self, names: &[&str]) -> Signed {
         self.sign_with(names, |params| params.not_after = date_time_ymd(2001, 1, 1))
+    }
+
+    /// One that has so much time left.
+    pub(crate) fn sign_for(&self, names: &[&str], left: Duration) -> Signed {
+        self.sign_with(names, |params| params.not_after = (SystemTime::now() + left).into())
     }
 
     fn sign_with(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Signed {
