@@ -59,7 +59,7 @@ impl Bound {
             files.region_secrets.clone().zip(options.regions.as_ref().map(|it| it.secrets.clone()));
         let node = Node::start_with(options, node, env, self.sockets).await;
         let node = node.with_context(|| format!("node {node_id}"))?;
-        let reload = Reload::new(files, settings::environment(), secrets, tls, node.auth());
+        let reload = Reload::new(files, settings::environment(), secrets, tls, &node);
         Ok((node, reload.with_region_secrets(region_secrets)))
     }
 }

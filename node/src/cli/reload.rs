@@ -5,8 +5,8 @@ use super::{
     output,
     settings::{Files, REGION_SECRET, SettingsError, tls_complaint},
 };
-use shoal_membership::{Clock as _, Secrets, env::SystemClock};
-use shoal_node::{auth::Auth, tls::Tls};
+use shoal_membership::{Clock as _, Cluster, Secrets, env::SystemClock};
+use shoal_node::{RunningNode, diagnosis::EXPIRES_SOON, tls::Tls};
 use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::Signal,
@@ -16,14 +16,14 @@ use tracing::{error, info, warn};
 
 /// How often the files are read.
 const POLL: Duration = Duration::from_secs(5);
-/// How long before a certificate expires its operator is told, and how often.
-const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
+/// How often the log warns of a certificate that expires soon.
 const TELL_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// The files of one node.
 pub(crate) struct Reload {
     sources: Vec<Source>,
     expiry: Option<Expiry>,
+    has_tokens_file: bool,
 }
 
 /// What one or more files hold together.
@@ -48,8 +48,10 @@ impl Reload {
         environment: BTreeMap<String, String>,
         secrets: Secrets,
         tls: Option<Arc<Tls>>,
-        auth: Arc<Auth>,
+        node: &RunningNode,
     ) -> Self {
+        let (auth, cluster, has_tokens_file) =
+            (node.auth(), node.local().cluster.clone(), files.tokens.is_some());
         let mut sources = Vec::new();
         let (files, environment) = (Arc::new(files), Arc::new(environment));
         if files.secrets.is_some() {
@@ -70,12 +72,13 @@ impl Reload {
         }
         if let Some((files, tls)) = files.tls.clone().zip(tls.clone()) {
             sources.push(Source::new("TLS", move || {
-                let taken = files.read().and_then(|pem| tls.replace(&pem).map_err(tls_complaint));
+                let replace = |pem| tls.replace_in_cluster(&pem, dialled_at(&cluster).as_deref());
+                let taken = files.read().and_then(|pem| replace(pem).map_err(tls_complaint));
                 taken.map_err(|complaint| files.describe(complaint))
             }));
         }
         let expiry = tls.map(|tls| Expiry { tls, told: None });
-        Self { sources, expiry }
+        Self { sources, expiry, has_tokens_file }
     }
 
     /// The same, and the file with the secrets of regions.
@@ -89,12 +92,20 @@ impl Reload {
     }
 }
 
+/// The address at which other nodes dial this one, if there are any.
+fn dialled_at(cluster: &Cluster) -> Option<String> {
+    let view = cluster.view();
+    let mut others = view.nodes().keys().chain(view.members().iter().map(|member| &member.node_id));
+    others.any(|node| node != view.me()).then(|| cluster.me().addresses.grpc)
+}
+
 fn in_words(error: SettingsError) -> String {
     output::one_line(&error.into())
 }
 
-/// Takes over what changes, for as long as it is polled.
-pub(crate) async fn follow(Reload { mut sources, mut expiry }: Reload, asked: &mut Signal) -> Infallible {
+/// Takes over what changes, for as long as it is polled. What it cannot take, the node tells in its diagnosis.
+pub(crate) async fn follow(reload: Reload, node: &RunningNode, asked: &mut Signal) -> Infallible {
+    let Reload { mut sources, mut expiry, has_tokens_file } = reload;
     let mut polls = interval(POLL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -109,6 +120,9 @@ pub(crate) async fn follow(Reload { mut sources, mut expiry }: Reload, asked: &m
         for source in &mut sources {
             source.poll(is_asked);
         }
+        let refused =
+            sources.iter().filter_map(|it| Some(format!("{}: {}", it.what, it.complaint.as_ref()?)));
+        node.note_files(refused.collect(), has_tokens_file && node.auth().anonymous().is_some());
         if let Some(expiry) = &mut expiry {
             expiry.tell(Duration::from_millis(SystemClock::default().wall().0));
         }
@@ -154,8 +168,8 @@ impl Expiry {
         }
         self.told = Some((expires_at, now));
         match left.as_secs() / (24 * 3600) {
-            _ if left.is_zero() => error!("the TLS certificate has expired"),
-            days => warn!(days, "the TLS certificate expires soon"),
+            _ if left.is_zero() => error!("the TLS certificate has expired, or one of its issuers"),
+            days => warn!(days, "the TLS certificate expires soon, or one of its issuers"),
         }
     }
 }

@@ -115,7 +115,7 @@ pub(crate) async fn run(
         biased;
         () = signals.received() => Ok(()),
         error = watch(vec![&node], &set_log_level) => Err(error),
-        never = reload::follow(files, &mut hangup) => match never {},
+        never = reload::follow(files, &node, &mut hangup) => match never {},
         never = serve => match never {},
         never = snapshot_space::watch(&node, snapshot_dir.as_deref()) => match never {},
     };

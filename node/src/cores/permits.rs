@@ -7,8 +7,8 @@
 use super::pauses::Pauses;
 use crate::mutant;
 use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::SeqCst},
+    Arc, Weak,
+    atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
 };
 use tokio::sync::Notify;
 
@@ -37,10 +37,20 @@ pub(crate) struct Horizons {
 #[derive(Clone, Default)]
 pub(crate) struct Permit(Option<Arc<Holder>>);
 
-struct Holder {
+pub(crate) struct Holder {
     pauses: Arc<Pauses>,
     /// When the client last got through to this node.
     heard: AtomicU64,
+    /// It is revoked for a reason of its own.
+    is_withdrawn: AtomicBool,
+}
+
+impl Holder {
+    /// Revokes this one permit.
+    pub(crate) fn withdraw(&self) {
+        self.is_withdrawn.store(true, SeqCst);
+        self.pauses.horizons.on_settled.notify_waiters();
+    }
 }
 
 impl Horizons {
@@ -77,21 +87,30 @@ impl Horizons {
 impl Permit {
     /// For a connection that was opened at this time of `pauses`, or later.
     pub(crate) fn new(pauses: Arc<Pauses>, opened: u64) -> Self {
-        Self(Some(Arc::new(Holder { pauses, heard: opened.into() })))
+        Self(Some(Arc::new(Holder { pauses, heard: opened.into(), is_withdrawn: false.into() })))
+    }
+
+    /// It is gone once the connection has ended.
+    pub(crate) fn holder(&self) -> Option<Weak<Holder>> {
+        self.0.as_ref().map(Arc::downgrade)
     }
 
     /// Ask after a request has been read, and before it starts.
     #[inline]
     pub(crate) fn validity(&self) -> Validity {
-        let Some(Holder { pauses, heard }) = self.0.as_deref() else { return Validity::Valid };
+        let Some(Holder { pauses, heard, is_withdrawn }) = self.0.as_deref() else { return Validity::Valid };
         pauses.look();
-        pauses.horizons.validity(heard.load(SeqCst))
+        if is_withdrawn.load(SeqCst) {
+            Validity::Revoked
+        } else {
+            pauses.horizons.validity(heard.load(SeqCst))
+        }
     }
 
     /// Notes that bytes have arrived. A client that gets through while the peers do not has no reason to give up.
     #[inline]
     pub(crate) fn renew(&self) {
-        let Some(Holder { pauses, heard }) = self.0.as_deref() else { return };
+        let Some(Holder { pauses, heard, .. }) = self.0.as_deref() else { return };
         let (alive, last) = (pauses.alive(), heard.load(SeqCst));
         if last < alive && pauses.horizons.validity(last) == Validity::Valid {
             heard.store(alive, SeqCst);

@@ -51,6 +51,10 @@ pub(super) struct Branch<A: Adopter> {
 pub(super) struct Handover<S>(mpsc::Sender<Accepted<S>>, Permit);
 
 impl<S> Handover<S> {
+    pub(super) fn permit(&self) -> &Permit {
+        &self.1
+    }
+
     /// Drops the connection if its frontend is closed.
     pub(super) async fn send(self, (stream, peer): (Stream<S>, SocketAddr)) {
         let _ = self.0.send((stream, peer, self.1)).await;

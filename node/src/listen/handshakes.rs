@@ -2,14 +2,24 @@
 
 use super::{Core, accept::Handover};
 use crate::{
+    cores::permits::Holder,
     limits,
     lobby::{Lobby, Ticket},
     metrics::{HandshakeFailure, Metrics, SecuredFrontend},
-    tls::{self, Stream, Tls},
+    tls::{self, Revocable, Stream, Tls},
 };
+use parking_lot::Mutex;
 use shoal_peer::Socket;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::time::timeout;
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout};
+
+/// A port logs so many different reasons for refusals within [`limits::LOGGED_AGAIN`].
+const LOGGED_REASONS: usize = 8;
 
 /// Handshakes under way. Dropped, it ends them.
 pub(super) struct Handshakes {
@@ -25,11 +35,34 @@ struct Host {
     metrics: Arc<Metrics>,
     /// [`limits::HANDSHAKE_PATIENCE`], or less in a test.
     patience: Duration,
+    logged: Arc<Mutex<Logged>>,
+}
+
+/// The reasons that were lately logged, and when. Each has its own gate, so that a probe in plain text hides no other client's.
+#[derive(Default)]
+struct Logged(Vec<(String, Instant)>);
+
+impl Logged {
+    fn passes(&mut self, reason: &str, now: Instant) -> bool {
+        // Some reasons name the current time.
+        let reason = reason.replace(|letter: char| letter.is_ascii_digit(), "");
+        self.0.retain(|(_, at)| now.duration_since(*at) < limits::LOGGED_AGAIN);
+        let passes = self.0.len() < LOGGED_REASONS && self.0.iter().all(|(known, _)| *known != reason);
+        self.0.extend(passes.then_some((reason, now)));
+        passes
+    }
+}
+
+impl Revocable for Holder {
+    fn revoke(&self) {
+        self.withdraw();
+    }
 }
 
 impl Handshakes {
     pub(super) fn new(frontend: SecuredFrontend, tls: Arc<Tls>, metrics: Arc<Metrics>) -> Self {
-        let host = Host { frontend, tls, metrics, patience: limits::HANDSHAKE_PATIENCE };
+        let host =
+            Host { frontend, tls, metrics, patience: limits::HANDSHAKE_PATIENCE, logged: Arc::default() };
         Self { host, under_way: Lobby::new(limits::HANDSHAKES) }
     }
 
@@ -48,10 +81,11 @@ impl Handshakes {
 
 impl Host {
     async fn shake<S: Socket>(self, stream: S, peer: SocketAddr, accepted: Handover<S>, given_up: Ticket) {
+        let connection = accepted.permit().holder().map(|holder| holder as Weak<dyn Revocable>);
         let shaken = tokio::select! {
             biased;
             _ = given_up => Err(HandshakeFailure::Crowded),
-            shaken = self.shake_in_time(stream) => shaken,
+            shaken = self.shake_in_time(stream, peer, connection) => shaken,
         };
         match shaken {
             Ok(stream) => {
@@ -65,10 +99,39 @@ impl Host {
         }
     }
 
-    async fn shake_in_time<S: Socket>(&self, stream: S) -> Result<Stream<S>, HandshakeFailure> {
-        match timeout(self.patience, self.tls.accept(self.frontend, stream)).await {
-            Ok(shaken) => shaken.map_err(|error| tls::refusal(&error)),
-            Err(_) => Err(HandshakeFailure::Timeout),
+    async fn shake_in_time<S: Socket>(
+        &self,
+        stream: S,
+        peer: SocketAddr,
+        connection: Option<Weak<dyn Revocable>>,
+    ) -> Result<Stream<S>, HandshakeFailure> {
+        let mut why = HandshakeFailure::Timeout;
+        let refused = |error: &io::Error| {
+            why = tls::refusal(error);
+            self.log(peer, error);
+        };
+        let shaken = timeout(self.patience, self.tls.admit(self.frontend, stream, connection, refused)).await;
+        shaken.ok().and_then(Result::ok).ok_or(why)
+    }
+
+    /// A client that just hangs up, as the probe of a load balancer does, is no fault of TLS.
+    fn log(&self, peer: SocketAddr, error: &io::Error) {
+        if let Some(reason) = tls::fault(error).filter(|it| self.logged.lock().passes(it, Instant::now())) {
+            tracing::warn!(door = self.frontend.name(), %peer, reason, "TLS handshake refused");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_reason_is_logged_once_in_a_while_and_only_some_of_many() {
+        let (mut logged, now) = (Logged::default(), Instant::now());
+        let reasons = ["plain", "plain", "expired 5 s ago", "expired 6 s ago"];
+        assert_eq!(reasons.map(|it| logged.passes(it, now)), [true, false, true, false]);
+        assert_eq!(('a'..='z').filter(|it| logged.passes(&it.to_string(), now)).count(), LOGGED_REASONS - 2);
+        assert!(logged.passes("plain", now + limits::LOGGED_AGAIN));
     }
 }

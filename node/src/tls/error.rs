@@ -103,7 +103,7 @@ pub(super) fn unusable_identity(error: rustls::Error) -> TlsError {
 }
 
 /// rustls has words for only some flaws.
-fn flaw(error: &CertificateError) -> String {
+pub(super) fn flaw(error: &CertificateError) -> String {
     match error {
         CertificateError::BadEncoding => "it is malformed".into(),
         CertificateError::BadSignature => {

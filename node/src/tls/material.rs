@@ -2,6 +2,7 @@
 
 use super::{
     Connector, TlsError,
+    chain::Chain,
     error::{Fault as _, Part, unusable_identity},
 };
 use crate::metrics::SecuredFrontend;
@@ -10,10 +11,9 @@ use tokio_rustls::rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
-    server::WebPkiClientVerifier,
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use tonic_real::transport::{Certificate, ClientTlsConfig, Identity};
-use x509_cert::{Certificate as Parsed, der::Decode as _};
 
 /// What a node's TLS is made of, as PEM texts.
 #[derive(Clone, PartialEq, Eq)]
@@ -62,7 +62,11 @@ pub(super) struct Material {
     pub(super) frontends: Vec<Arc<ServerConfig>>,
     pub(super) dialling: Dialling,
     pub(super) peer_connector: Connector,
-    pub(super) expires_at: u64,
+    pub(super) chain: Chain,
+    /// The CAs of peers.
+    pub(super) roots: RootCertStore,
+    /// `None` asks clients for no certificate.
+    pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 /// How peers are dialled with gRPC.
@@ -73,9 +77,9 @@ pub(super) struct Dialling {
 
 impl Material {
     pub(super) fn new(pem: &Pem) -> Result<Self, TlsError> {
-        let chain = certificates(&pem.certificate, Part::Certificate)?;
-        let expires_at = expires_at(&chain[0]).of(Part::Certificate)?;
-        let secured = |frontend| Ok(Arc::new(secure(pem, chain.clone(), frontend)?));
+        let chain = Chain::new(pem)?;
+        let clients = pem.client_ca.as_deref().map(client_verifier).transpose()?;
+        let secured = |frontend| Ok(Arc::new(secure(pem, &chain, clients.clone(), frontend)?));
         let client = Client {
             ca: pem.ca.clone(),
             identity: Some((pem.certificate.clone(), pem.key.clone())),
@@ -92,7 +96,9 @@ impl Material {
                 name: client.name,
             },
             peer_connector,
-            expires_at,
+            chain,
+            roots: roots(&pem.ca, Part::Ca)?,
+            clients,
         })
     }
 }
@@ -130,23 +136,26 @@ pub(super) fn client_builder(
         .of(Part::Certificate)
 }
 
+fn client_verifier(ca: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    let roots = Arc::new(roots(ca, Part::ClientCa)?);
+    WebPkiClientVerifier::builder_with_provider(roots, provider()).build().of(Part::ClientCa)
+}
+
 fn secure(
     pem: &Pem,
-    chain: Vec<CertificateDer<'static>>,
+    chain: &Chain,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     frontend: SecuredFrontend,
 ) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .of(Part::Certificate)?;
-    let builder = match &pem.client_ca {
+    let builder = match clients {
         None => builder.with_no_client_auth(),
-        Some(ca) => {
-            let roots = Arc::new(roots(ca, Part::ClientCa)?);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-            builder.with_client_cert_verifier(verifier.build().of(Part::ClientCa)?)
-        }
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
-    let mut config = builder.with_single_cert(chain, key(&pem.key)?).map_err(unusable_identity)?;
+    let mut config =
+        builder.with_single_cert(chain.shown().to_vec(), key(&pem.key)?).map_err(unusable_identity)?;
     config.alpn_protocols = match frontend {
         // It has no name there.
         SecuredFrontend::Resp | SecuredFrontend::Memcached => Vec::new(),
@@ -187,9 +196,4 @@ pub(super) fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
         true => TlsError::new(Part::Key, "it is encrypted: decrypt it with openssl pkey"),
         false => TlsError::new(Part::Key, "it holds no private key in PEM"),
     })
-}
-
-fn expires_at(certificate: &CertificateDer<'_>) -> Result<u64, x509_cert::der::Error> {
-    let parsed = Parsed::from_der(certificate)?;
-    Ok(parsed.tbs_certificate.validity.not_after.to_unix_duration().as_secs())
 }

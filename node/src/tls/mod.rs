@@ -10,12 +10,16 @@
 //!
 //! Each port runs up to 512 handshakes of up to 5 s; one more ends the oldest.
 
+mod admitted;
+mod chain;
 mod connect;
 mod error;
 mod legacy;
 mod material;
+mod renewal;
 mod stream;
 
+pub(crate) use admitted::Revocable;
 pub use connect::Connector;
 pub use error::{Part, TlsError, fault, refusal, with_causes};
 #[doc(hidden)]
@@ -25,42 +29,66 @@ pub use material::{Client, Pem};
 pub use stream::Stream;
 
 use crate::metrics::SecuredFrontend;
+use admitted::Admitted;
 use arc_swap::ArcSwap;
 use material::Material;
-use std::{fmt, io, sync::Arc};
+use parking_lot::Mutex;
+use std::{
+    fmt, io,
+    sync::{Arc, Weak},
+};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, rustls::pki_types::UnixTime};
 use tonic_real::transport::ClientTlsConfig;
 
 /// Bytes that a client may send after its handshake has failed.
 const PARTING_BYTES: u64 = 64 * 1024;
 
-/// How one node speaks TLS. What it is made of may be replaced; connections that stand keep what they began with.
-pub struct Tls(ArcSwap<Material>);
+/// How one node speaks TLS. What it is made of may be replaced. Connections that stand keep what they began with, unless the CA
+/// of their client's certificate is no longer trusted.
+pub struct Tls {
+    material: ArcSwap<Material>,
+    admitted: Mutex<Admitted>,
+}
 
 impl Tls {
     /// # Errors
     /// Names the part that is of no use.
     pub fn new(pem: &Pem) -> Result<Self, TlsError> {
-        Ok(Self(ArcSwap::from_pointee(Material::new(pem)?)))
+        Ok(Self { material: ArcSwap::from_pointee(Material::new(pem)?), admitted: Mutex::default() })
     }
 
     /// From the next connection on, speaks TLS with this. True when that is something else than before.
     ///
     /// # Errors
-    /// Names the part that is of no use; then nothing has changed.
+    /// Names the part that is of no use, such as a certificate that has expired; then nothing has changed.
     pub fn replace(&self, pem: &Pem) -> Result<bool, TlsError> {
-        if self.0.load().pem == *pem {
+        self.replace_in_cluster(pem, None)
+    }
+
+    /// The same. It also refuses what other nodes would, if there are any: they dial this one at `dialled_at`.
+    ///
+    /// # Errors
+    /// As [`Tls::replace`].
+    #[doc(hidden)]
+    pub fn replace_in_cluster(&self, pem: &Pem, dialled_at: Option<&str>) -> Result<bool, TlsError> {
+        let old = self.material.load_full();
+        if old.pem == *pem {
             return Ok(false);
         }
-        self.0.store(Arc::new(Material::new(pem)?));
+        let new = Arc::new(Material::new(pem)?);
+        renewal::check(&old, &new, dialled_at, UnixTime::now())?;
+        self.material.store(new.clone());
+        if let Some(verifier) = new.clients.as_ref().filter(|_| old.pem.client_ca != pem.client_ca) {
+            self.admitted.lock().revoke_untrusted(&**verifier);
+        }
         Ok(true)
     }
 
-    /// When the node's certificate expires, in seconds of Unix time.
+    /// When the node's certificate or the first of its issuers expires, in seconds of Unix time.
     #[must_use]
     pub fn expires_at(&self) -> u64 {
-        self.0.load().expires_at
+        self.material.load().chain.expires_at()
     }
 
     /// Shakes hands with a client.
@@ -71,25 +99,59 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let acceptor = TlsAcceptor::from(self.0.load().frontends[frontend as usize].clone());
+        self.admit(frontend, stream, None, |_| ()).await
+    }
+
+    /// The same for a `connection` that ends with the trust in its client. `refused` hears of an error at once, while the client may
+    /// take its time to close.
+    pub(crate) async fn admit<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        frontend: SecuredFrontend,
+        stream: S,
+        connection: Option<Weak<dyn Revocable>>,
+        refused: impl FnOnce(&io::Error),
+    ) -> io::Result<Stream<S>> {
+        let material = self.material.load_full();
+        let acceptor = TlsAcceptor::from(material.frontends[frontend as usize].clone());
         match acceptor.accept(stream).into_fallible().await {
-            Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
+            Ok(stream) => {
+                if let Some((chain, connection)) = stream.get_ref().1.peer_certificates().zip(connection) {
+                    self.keep(
+                        admitted::Client { chain: chain.to_vec(), since: UnixTime::now(), connection },
+                        &material,
+                    );
+                }
+                Ok(Stream::Tls(Box::new(stream.into())))
+            }
             Err((error, stream)) => {
+                refused(&error);
                 part(stream).await;
                 Err(error)
             }
         }
     }
 
+    /// Keeps a client whose handshake has `used` this material, which may have been replaced meanwhile.
+    fn keep(&self, client: admitted::Client, used: &Arc<Material>) {
+        let mut admitted = self.admitted.lock();
+        let material = self.material.load();
+        match &material.clients {
+            Some(verifier) if !Arc::ptr_eq(&material, used) && !client.is_trusted_by(&**verifier) => {
+                client.revoke()
+            }
+            _ => admitted.add(client),
+        }
+    }
+
     /// How to dial the peer at `address` (`host:port`).
     #[must_use]
     pub fn dialling(&self, address: &str) -> ClientTlsConfig {
-        self.0.load().dialling.to(address)
+        self.material.load().dialling.to(address)
     }
 
     /// The same for a stream of frames.
     pub(crate) fn peer_connector(&self) -> Connector {
-        self.0.load().peer_connector.clone()
+        self.material.load().peer_connector.clone()
     }
 }
 

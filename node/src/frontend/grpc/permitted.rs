@@ -96,6 +96,6 @@ pub(super) fn admitted<T>(
             let Some(message) = message else { return };
             yield message;
         }
-        yield Err(Status::unavailable("this node was frozen or cut off: connect again"));
+        yield Err(Status::unavailable("this node was frozen or cut off, or no longer trusts the client's certificate: connect again"));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{
     certificates::Authority,
-    child::{Process, shoal},
+    child::{Process, run, shoal},
     cluster::{TestCluster, at, connect, eventually},
     load::PACE,
     ports::free_addresses,
@@ -148,6 +148,7 @@ struct Served {
     directory: tempfile::TempDir,
     process: Process,
     resp: SocketAddr,
+    grpc: SocketAddr,
 }
 
 fn write(directory: &Path, authority: &Authority) {
@@ -157,13 +158,13 @@ fn write(directory: &Path, authority: &Authority) {
 }
 
 impl Served {
-    async fn start(authority: &Authority) -> Self {
+    async fn start(authority: &Authority, tokens: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name).display().to_string();
         authority.write(directory.path());
         write(directory.path(), authority);
         fs::write(path("secret"), OLD).unwrap();
-        fs::write(path("tokens"), "app write the-token-of-app\n").unwrap();
+        fs::write(path("tokens"), tokens).unwrap();
         let listen = free_addresses();
         let mut command = shoal();
         command.args(["serve", "--bootstrap"]);
@@ -182,7 +183,7 @@ impl Served {
             command.args([flag, &value]);
         }
         let process = Process::start("node", &mut command);
-        let served = Self { directory, process, resp: listen.resp };
+        let served = Self { directory, process, resp: listen.resp, grpc: listen.grpc };
         served.says("ready", 1).await;
         served
     }
@@ -200,7 +201,7 @@ impl Served {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_are_read_again_when_a_signal_asks_and_when_they_change() {
     let (before, after) = (Authority::new("before"), Authority::new("after"));
-    let node = Served::start(&before).await;
+    let node = Served::start(&before, "app write the-token-of-app\n").await;
     let path = |name: &str| node.directory.path().join(name);
     assert!(node.is_trusted(&before).await);
 
@@ -238,4 +239,26 @@ async fn files_are_read_again_when_a_signal_asks_and_when_they_change() {
         node.says(complaint, 1).await;
         assert_eq!(node.process.stderr().matches(complaint.as_str()).count(), 1, "{complaint}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_tells_of_an_empty_tokens_file_and_a_refused_renewal_and_the_log_of_a_refused_client() {
+    let authority = Authority::new("ours");
+    let node = Served::start(&authority, "").await;
+    let path = |name: &str| node.directory.path().join(name).display().to_string();
+    let shows = async |verdict: &str, cause: &str| {
+        let said = run(&["status", "--node", &node.grpc.to_string(), "--tls-ca", &path("ca.pem")], b"").await;
+        said.text().starts_with(verdict) && said.text().contains(cause)
+    };
+    eventually("it warns", async || shows("OK", "its tokens_file has no tokens").await).await;
+
+    let expired = authority.sign_expired(crate::support::certificates::LOOPBACK);
+    fs::write(path("cert.pem"), expired.certificate).unwrap();
+    fs::write(path("key.pem"), expired.key).unwrap();
+    node.process.signal("HUP");
+    eventually("it is refused", async || shows("DEGRADED", "it expired at 2001-01-01").await).await;
+    assert!(node.is_trusted(&authority).await);
+
+    assert!(!node.is_trusted(&Authority::new("other")).await);
+    node.says("it does not trust the CA of our certificate", 1).await;
 }

@@ -272,6 +272,27 @@ async fn new_connections_see_the_new_certificate_and_old_ones_live_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_ends_when_the_ca_of_its_client_is_removed() {
+    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
+    let pem = Pem { client_ca: Some((ours.pem() + &theirs.pem()).into()), ..ours.node() };
+    let tls = Arc::new(Tls::new(&pem).unwrap());
+    let cluster = TestCluster::start_with(1, |config| config.tls = Some(tls.clone())).await;
+    let connect = async |authority: &Authority| {
+        let Signed { certificate, key } = authority.sign(&["client"]);
+        let identity = Some((certificate.into(), key.into()));
+        let mut client = dial(cluster.resp(0), Credentials { identity, ..trusting(&ours) }).await.unwrap();
+        assert_eq!(ping(&mut client).await.unwrap(), "+PONG\r\n");
+        client
+    };
+    let (mut kept, mut removed) = (connect(&ours).await, connect(&theirs).await);
+    removed.write_all(b"BLPOP jobs 0\r\n").await.unwrap();
+    eventually("it waits", async || cluster.metric(0, "shoal_resp_blocked_clients") == 1).await;
+    assert!(tls.replace(&Pem { client_ca: Some(ours.pem().into()), ..pem }).unwrap());
+    assert_eq!(timeout(PATIENCE, removed.read(&mut [0])).await.expect("not closed").unwrap(), 0);
+    assert_eq!(ping(&mut kept).await.unwrap(), "+PONG\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silence_and_garbage_take_no_place_from_others() {
     let authority = Authority::new("ours");
     let cluster = TestCluster::start_with(1, |config| config.tls = authority.tls()).await;
