@@ -5,12 +5,13 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 use shoal_client::TlsConfig;
+use shoal_membership::{Clock as _, env::SystemClock};
 use shoal_node::tls::{Pem, Tls};
 use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, UNIX_EPOCH},
 };
 
 /// Where the nodes of tests are.
@@ -51,7 +52,8 @@ impl Authority {
 
     /// One that has so much time left.
     pub(crate) fn sign_for(&self, names: &[&str], left: Duration) -> Signed {
-        self.sign_with(names, |params| params.not_after = (SystemTime::now() + left).into())
+        let now = UNIX_EPOCH + Duration::from_millis(SystemClock::default().wall().0);
+        self.sign_with(names, |params| params.not_after = (now + left).into())
     }
 
     fn sign_with(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Signed {
