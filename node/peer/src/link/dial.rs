@@ -153,9 +153,9 @@ impl Dialler {
                     Ok((address, socket)) => {
                         connecting.clear();
                         secrets.mark_unchanged();
-                        place
-                            .during(timeout(patience, caller.greet(&address, socket, rng, &mut on_timeout)))
-                            .await
+                        // Unboxed, it would make the task of every link twice as large.
+                        let greeting = Box::pin(caller.greet(&address, socket, rng, &mut on_timeout));
+                        place.during(timeout(patience, greeting)).await
                     }
                     Err(error) => Ok(Err(error)),
                 };
