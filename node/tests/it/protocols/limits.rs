@@ -11,6 +11,7 @@ type Request = Vec<Vec<u8>>;
 fn rows() -> Vec<(&'static str, &'static str, usize)> {
     let lines = include_str!("../../../../docs/reference/LIMITS.md")
         .lines()
+        .take_while(|line| !line.starts_with("## Large clusters"))
         .filter(|line| line.starts_with("| "))
         .skip(1);
     let row = |line: &'static str| {
