@@ -174,13 +174,11 @@ impl<'a> Pipeline<'a> {
                     || self.slots_admit(plan, Overlap::admits)))
     }
 
-    /// The same for a command of a transaction that is not atomic. There, only reads overlap each other.
+    /// The same for a command of a transaction that is not atomic. Even its reads keep their order: one that overtook another could
+    /// return an older value than the one before it implies.
     pub(super) fn admits_in_transaction(&self, plan: &Plan) -> bool {
-        let commands = plan.commands();
         self.admits_in_order(plan)
-            || (self.has_room(commands.len())
-                && ((self.overlap.only_reads_with(plan) && commands.iter().all(|it| self.is_free(plan, it)))
-                    || self.slots_admit(plan, Overlap::only_reads_with)))
+            || (self.has_room(plan.commands().len()) && self.slots_admit(plan, Overlap::only_reads_with))
     }
 
     /// Whether `plan`, which was not admitted, would probably start if order were kept only within each slot.

@@ -47,19 +47,11 @@ async fn a_transaction_on_several_slots_starts_each_command_after_the_last_has_e
         "MULTI; SET far1 1; SET far2 1; SET far3 1; EXEC",
         "MULTI; INCR far1; INCR far1; INCR far2; INCR far3; EXEC",
         "MULTI; GET far1; SET far2 1; GET far3; EXEC",
+        "MULTI; GET far1; HGET far2 f; MGET far3; EXEC",
         "WATCH a; MULTI; SET a 1; SET far1 1; SET far2 1; SET far3 1; EXEC",
     ] {
         runs_in_stages(&cluster, lines, &stages).await;
     }
-}
-
-#[tokio::test]
-async fn the_reads_of_a_transaction_on_several_slots_overlap() {
-    let cluster = Cluster::paused().await;
-    let reads = "MULTI; GET far1; HGET far2 f; MGET far3; EXEC";
-    runs_in_stages(&cluster, reads, &[&["far1", "far2", "far3"]]).await;
-    let reads_and_write = "MULTI; GET far1; GET far2; SET far3 1; EXEC";
-    runs_in_stages(&cluster, reads_and_write, &[&["far1", "far2"], &["far3"]]).await;
 }
 
 /// A paused cluster that keeps order only within each slot.
@@ -79,6 +71,7 @@ async fn by_slot_a_command_waits_for_no_other_slot() {
         "HGET far1 f; EXPIRE far1 100; GET {far1}x; DEL far2; SET far2 1; INCR far2; INCR far3",
         "SET {far1}a 1; RPUSH {far1}b job; INCR far2; DECR {far2}a; EVAL return 1 far3",
         "MULTI; SET far1 1; INCR far1; SET {far1}a 2; INCR far2; GET far2; GET far3; EXEC",
+        "MULTI; GET far1; HGET far2 f; MGET far3; EXEC",
     ] {
         runs_in_stages(&cluster, lines, &[&["far1", "far2", "far3"]]).await;
     }
