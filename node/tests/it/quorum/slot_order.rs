@@ -21,17 +21,13 @@ async fn a_command_passes_one_that_waits_on_another_slot_but_not_on_its_own() {
     let (_, token, ..): (Option<String>, String, i64, String) =
         cluster::ask(&other, "SHOAL.LEASE {a}page FOR 600000").await.unwrap();
 
-    shared
-        .send(b"SHOAL.LEASE {a}page WAIT 60000\r\nINCR {a}views\r\nINCR b\r\nGET b\r\nINCRBY b 6\r\n")
-        .await;
+    shared.send(b"SHOAL.LEASE {a}page WAIT 60000\r\nINCRBY b 7\r\nINCR {a}views\r\n").await;
     eventually("the other slot goes on", async || ask(&mut other, "GET b").await == "7").await;
     check(&mut other, "GET {a}views", "nil").await;
     check(&mut other, &format!("SHOAL.FILL {{a}}page {token} loaded"), "1").await;
     shared.until("loaded").await;
-    shared.until(":1").await;
-    for line in [":1", "$1", "1", ":7"] {
-        assert_eq!(shared.line().await, line);
-    }
+    shared.until(":7").await;
+    assert_eq!(shared.line().await, ":1");
 }
 
 /// A command on counters and its reply, given what they hold.

@@ -361,15 +361,20 @@ impl Connection<'_> {
         let deadline = Instant::now() + self.frontend.live.request_timeout();
         loop {
             self.outbox.clear();
-            if Instant::now() >= deadline {
+            let is_late = Instant::now() >= deadline;
+            if is_late {
                 self.drop_unstarted();
             }
             if matches!(self.turn().0, Turn::Over | Turn::Rest) || self.session.closing {
                 return;
             }
             if !self.pipeline.is_empty() {
-                let answer = self.pipeline.next().await;
-                self.put(answer);
+                // Deferred commands start within the pipeline, so it must hear of the deadline at once.
+                tokio::select! {
+                    biased;
+                    () = tokio::time::sleep_until(deadline), if !is_late => {}
+                    answer = self.pipeline.next() => self.put(answer),
+                }
             } else if self.validity == Validity::Held {
                 self.permit.admits().await;
             } else if self.paused {

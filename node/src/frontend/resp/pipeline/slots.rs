@@ -29,6 +29,8 @@ pub(super) struct OpenSlots {
     stretch: Option<Stretch>,
     /// Cancelled once deferred commands must not start any more.
     abandoned: CancellationToken,
+    /// A command waits for another client's load.
+    waits_for_load: bool,
 }
 
 #[derive(Default)]
@@ -120,6 +122,9 @@ impl<'a> Pipeline<'a> {
                 .map(|key| self.frontend.slot_of(key))
                 .collect();
             slots.dedup();
+            if let Some(open) = &mut self.slots {
+                open.waits_for_load |= plan.commands().iter().any(Command::waits_for_load);
+            }
             for slot in slots {
                 self.note_slot(slot, |overlap| if is_part { overlap } else { overlap.with(plan) });
             }
@@ -165,12 +170,15 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Whether `plan` may be deferred. Many commands on one slot are quicker if they wait unstarted, and then share batches.
+    ///
+    /// A deferred command has passed the checks of users, pauses and databases, so it must start soon. A wait for a load may be long.
     #[inline]
     pub(in crate::frontend::resp) fn may_defer(&self, plan: &Plan) -> bool {
         let (Some(slots), Commands::One(command)) = (&self.slots, &plan.commands) else { return false };
         let mut each = command.keys().map(|key| self.frontend.slot_of(key));
         let slot = each.next().filter(|first| each.all(|slot| slot == *first));
         !(self.is_empty() || plan.terms.is_ordered || plan.terms.with_outcome)
+            && !(slots.waits_for_load || command.waits_for_load())
             && self.has_room(1)
             && slot.is_some_and(|slot| {
                 slots.busy(slot).is_none_or(|open| open.commands < limits::RESP_SLOT_DEPTH)
@@ -254,7 +262,7 @@ impl OpenSlots {
     pub(super) fn clear(&mut self) {
         self.slots.clear();
         self.slots.shrink_to(limits::USUAL_RUN, |open| hash(open.slot));
-        self.stretch = None;
+        (self.stretch, self.waits_for_load) = (None, false);
     }
 }
 

@@ -92,6 +92,17 @@ async fn by_slot_commands_without_keys_or_on_a_busy_slot_of_several_still_wait()
 }
 
 #[tokio::test]
+async fn by_slot_nothing_is_deferred_that_could_wait_for_a_load() {
+    let cluster = by_slot().await;
+    for lines in [
+        "INCR far1; SHOAL.LEASE far1 WAIT 1000; INCR far2",
+        "SHOAL.LEASE far1 WAIT 1000; SET far1 1; INCR far2",
+    ] {
+        runs_in_stages(&cluster, lines, &[&["far1"], &["far2"]]).await;
+    }
+}
+
+#[tokio::test]
 async fn by_slot_the_commands_of_one_slot_overlap_only_as_those_of_a_connection_do() {
     let cluster = by_slot().await;
     let sent = || cluster.first().peers().counters().snapshot().operations;
