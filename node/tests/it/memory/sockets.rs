@@ -1,10 +1,14 @@
 //! The replies to a client that does not read stay in the node's buffers, which are counted, and not in its socket.
 
-use crate::{protocols::databases::check, support::cluster::TestCluster};
+use crate::{
+    protocols::databases::check,
+    support::cluster::{PATIENCE, TestCluster},
+};
 use std::net::SocketAddr;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpSocket,
+    time::timeout,
 };
 
 /// The bytes that wait in the socket between these two ports.
@@ -23,11 +27,9 @@ async fn a_socket_holds_little_for_a_client_that_does_not_read() {
     let store = format!("SETRANGE k {} x", VALUE_BYTES - 1);
     check(&mut cluster.connect(0).await, &store, &VALUE_BYTES.to_string()).await;
     let listen = cluster.nodes[0].config.listen;
-    for (port, request) in [
-        (listen.resp, "GET k\r\n"),
-        (listen.memcached.unwrap(), "get k\r\n"),
-        (listen.http, "GET /cache/k HTTP/1.1\r\nHost: node\r\n\r\n"),
-    ] {
+    for (port, request) in
+        [(listen.resp, "GET k\r\n"), (listen.http, "GET /cache/k HTTP/1.1\r\nHost: node\r\n\r\n")]
+    {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(32 << 10).unwrap();
         let mut client = socket.connect(port).await.unwrap();
@@ -37,4 +39,17 @@ async fn a_socket_holds_little_for_a_client_that_does_not_read() {
         let queued = queued(port, client.local_addr().unwrap());
         assert!(queued < 512 << 10, "{queued} bytes after {request}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_memcached_client_may_send_all_its_requests_before_it_reads() {
+    const VALUE_BYTES: usize = 512 << 10;
+    let cluster = TestCluster::start(1).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(32 << 10).unwrap();
+    let mut client = socket.connect(cluster.nodes[0].config.listen.memcached.unwrap()).await.unwrap();
+    let set = format!("set k 0 0 {VALUE_BYTES}\r\n{}\r\n", "v".repeat(VALUE_BYTES));
+    // Far more than sockets hold follows a reply that nobody reads yet.
+    let requests = format!("{set}get k\r\n{}", set.repeat(64));
+    timeout(PATIENCE, client.write_all(requests.as_bytes())).await.expect("the node reads on").unwrap();
 }
