@@ -21,7 +21,7 @@ use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Handshakes, Link, LinkParts};
+use shoal_peer::{Handshakes, Link, LinkParts, limits::FEW_PEERS, message::GetPauses};
 use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
@@ -34,7 +34,7 @@ use std::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often the delays of the peers are sampled. In a small cluster each is asked for its time as often, so none lacks samples.
+/// How often the delays of the peers are sampled. A small cluster asks each for its time as often, and a large one asks the suspects.
 const SAMPLE: Duration = Duration::from_secs(1);
 
 /// What the links need to know of their node.
@@ -135,6 +135,10 @@ impl Peers {
             let delays = self.peers.read().iter().map(sample).collect();
             let undialled = undialled.judge(&self.cluster.view(), |node| self.dial_error(node).is_some());
             self.cluster.set_complaints(&slowness.judge(&delays), &undialled);
+            if self.cluster.glance().members().len() > FEW_PEERS + 1 {
+                // The link times the answer, so nobody has to wait for it.
+                slowness.suspects().for_each(|peer| drop(self.ask(peer, GetPauses, SAMPLE)));
+            }
         }
     }
 

@@ -38,6 +38,11 @@ impl Slowness {
         }
         self.0.iter().filter(|(_, verdict)| verdict.is_slow).map(|(peer, _)| peer.clone()).collect()
     }
+
+    /// The peers that are slow or have just been late. Their verdicts need a sample each second.
+    pub(super) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
+        self.0.iter().filter(|(_, verdict)| verdict.is_slow || verdict.against > 0).map(|(peer, _)| peer)
+    }
 }
 
 impl Verdict {
@@ -67,6 +72,17 @@ mod tests {
             [(&[1, 200], 1), (&[0, 19], 0), (&[200, 200], 0), (&[200], 0), (&[1, 30, 30, 31, 200], 1)];
         for (millis, slow) in cases {
             assert_eq!(after(&mut Slowness::default(), SAMPLES_TO_SLOW, millis), slow, "{millis:?}");
+        }
+    }
+
+    #[test]
+    fn a_peer_is_a_suspect_from_its_first_late_answer_until_it_has_recovered() {
+        let mut slowness = Slowness::default();
+        for (samples, late, suspects) in
+            [(1, 1, 0), (1, 100, 1), (5, 100, 1), (1, 1, 1), (SAMPLES_TO_RECOVER, 1, 0)]
+        {
+            after(&mut slowness, samples, &[1, 1, late]);
+            assert_eq!(slowness.suspects().count(), suspects);
         }
     }
 
