@@ -36,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Time between two polls of the other members' clocks.
 const EVERY: Duration = Duration::from_secs(1);
-/// The same as long as the time is not known. In a large cluster it is taken for each member that was asked.
+/// Time between two polls while the time is not known. In a large cluster it is taken for each member that was asked.
 const HURRY: Duration = Duration::from_millis(20);
 /// How often a member is asked in a poll.
 const QUESTIONS: u32 = 3;

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Tools", &["bench", "completions", "man"]),
 ];
 
-/// The same command, whose help has the [`GROUPS`].
+/// Returns `shoal` with a help that has the [`GROUPS`].
 pub(super) fn grouped(shoal: Command) -> Command {
     let (header, literal) = (shoal.get_styles().get_header(), shoal.get_styles().get_literal());
     let width = shoal.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or(0);

@@ -174,8 +174,8 @@ impl<'a> Pipeline<'a> {
                     || self.slots_admit(plan, Overlap::admits)))
     }
 
-    /// The same for a command of a transaction that is not atomic. Even its reads keep their order: one that overtook another could
-    /// return an older value than the one before it implies.
+    /// Whether `plan` may start now in a transaction that is not atomic. Even reads keep their order there, or a later one could
+    /// return an older state.
     pub(super) fn admits_in_transaction(&self, plan: &Plan) -> bool {
         self.admits_in_order(plan)
             || (self.has_room(plan.commands().len()) && self.slots_admit(plan, Overlap::only_reads_with))

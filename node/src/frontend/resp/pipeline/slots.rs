@@ -83,7 +83,7 @@ impl<'a> Pipeline<'a> {
         plan.commands().iter().all(|it| it.key().is_some() && it.keys().all(|key| admits(it, key)))
     }
 
-    /// The same for a read of one key.
+    /// Whether the slot of `key` lets a read start now.
     #[inline]
     pub(super) fn slot_admits_read(&self, key: &[u8]) -> bool {
         self.slots.as_ref().is_some_and(|slots| {
@@ -131,7 +131,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// The same for a read that has no plan.
+    /// Notes the slot of a read that has no plan.
     #[inline]
     pub(super) fn note_slot_of_read(&mut self, key: &[u8]) {
         if self.orders_by_slot() {
@@ -142,7 +142,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// The same for a write that needs only its leader.
+    /// Notes the slot of a write that needs only its leader.
     #[inline]
     pub(super) fn note_slot_at_one(&mut self, key: &[u8]) {
         if self.orders_by_slot() {
