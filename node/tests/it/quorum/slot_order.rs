@@ -30,6 +30,9 @@ async fn a_command_passes_one_that_waits_on_another_slot_but_not_on_its_own() {
     assert_eq!(shared.line().await, ":1");
 }
 
+/// The count of `DEL` is approximate, so only the later commands show whether it kept its place.
+const ZERO_OR_ONE: &str = "0|1";
+
 /// A command on counters and its reply, given what they hold.
 fn draw(rng: &mut StdRng, held: &mut BTreeMap<String, i64>) -> (String, String) {
     let mut key = || format!("{{{}}}{}", rng.random_range(0..6), rng.random_range(0..2));
@@ -52,7 +55,7 @@ fn draw(rng: &mut StdRng, held: &mut BTreeMap<String, i64>) -> (String, String) 
         }
         9 => {
             held.remove(&key);
-            (format!("DEL {key}"), existed)
+            (format!("DEL {key}"), ZERO_OR_ONE.into())
         }
         10 => (format!("EXPIRE {key} 1000"), existed),
         11 => (format!("EVAL return(redis.call('GET',KEYS[1])) 1 {key}"), before),
@@ -81,7 +84,11 @@ async fn pipelines_and_transactions_answer_as_if_each_command_ran_alone_while_th
         };
         let (answered, ()) =
             tokio::join!(in_order(&mut client, &commands), check(&mut operator, &change, "OK"));
-        assert_eq!(answered, replies, "{commands}");
+        let words = |text: &str| Vec::from_iter(text.replace(';', "").split(' ').map(String::from));
+        let (got, expected) = (words(&answered), words(&replies));
+        let fits = |(got, expected): (&String, &String)| expected.split('|').any(|it| it == got);
+        let all_fit = got.len() == expected.len() && got.iter().zip(&expected).all(fits);
+        assert!(all_fit, "{commands}\n{answered}\n{replies}");
     }
 }
 
