@@ -31,8 +31,7 @@ impl Joining {
     async fn begin(asked: usize, doomed: usize) -> Self {
         // The members must bear with the frozen joiner until the test has looked at them, and give it up before the test does.
         let patience = if doomed == JOINER { "20s" } else { "60s" };
-        let options = ["--rebuild-patience", patience, "--request-timeout", "30s"];
-        let processes = Processes::start_with(MEMBERS, 1, options);
+        let processes = Processes::start_with(MEMBERS, 1, ["--rebuild-patience", patience]);
         processes.all_ready().await;
         let mut client = connect(processes.listen[0].resp).await;
         let value = vec![b'v'; VALUE];
