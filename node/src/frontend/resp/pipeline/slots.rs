@@ -177,8 +177,8 @@ impl<'a> Pipeline<'a> {
         let (Some(slots), Commands::One(command)) = (&self.slots, &plan.commands) else { return false };
         let mut each = command.keys().map(|key| self.frontend.slot_of(key));
         let slot = each.next().filter(|first| each.all(|slot| slot == *first));
-        !(self.is_empty() || plan.terms.is_ordered || plan.terms.with_outcome)
-            && !(slots.waits_for_load || command.waits_for_load())
+        let may_wait_long = slots.waits_for_load || command.waits_for_load();
+        !(self.is_empty() || plan.terms.is_ordered || plan.terms.with_outcome || may_wait_long)
             && self.has_room(1)
             && slot.is_some_and(|slot| {
                 slots.busy(slot).is_none_or(|open| open.commands < limits::RESP_SLOT_DEPTH)
