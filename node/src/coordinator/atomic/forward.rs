@@ -118,7 +118,9 @@ impl Forwarding<'_> {
 
     /// Goes on after the `first` attempt, if there was one.
     async fn repeat(mut self, mut first: Option<(u16, ReplicaResult)>) -> Result<Decision, CoordinatorError> {
-        let (coordinator, began, timeout) = (self.coordinator, self.began, self.deadline - self.began);
+        let (coordinator, began) = (self.coordinator, self.began);
+        // A pause may have used up its time before its first attempt.
+        let timeout = (self.deadline - began).max(coordinator.config.live.request_timeout());
         loop {
             let result = self.try_leaders(first.take()).await;
             let key = self.program.keys[0].key.as_bytes();
@@ -318,5 +320,26 @@ impl Forwarding<'_> {
     fn pause(&self, tries: u32) -> Duration {
         let chance = xxh3_64_with_seed(&self.number.id.to_le_bytes(), tries.into());
         Duration::from_millis(chance % (1 << tries.min(BACKOFF_STEPS)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Conditions, *};
+    use crate::{assembly::testing::TestNode, coordinator::RequestOptions};
+    use shoal_membership::env::ManualClock;
+    use shoal_proto::types::Key;
+
+    #[tokio::test]
+    async fn an_operation_whose_time_a_pause_has_used_up_gets_it_again() {
+        for (number, node) in (1..).zip(&TestNode::cluster(3, 3).await) {
+            let clock = Arc::new(ManualClock::default());
+            node.peers().cores.pauses.watch(clock.clone());
+            clock.advance(Duration::from_secs(1));
+            let program = Arc::new(Program::on(Key::new("a").unwrap(), "INCRBY", ["1".into()]));
+            let overdue = Conditions::of(&RequestOptions::default(), Instant::now(), false);
+            let output = node.coordinator().perform_by(program, None, overdue).await;
+            assert_eq!(output.unwrap(), Output::Integer(number));
+        }
     }
 }
