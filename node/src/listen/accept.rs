@@ -130,10 +130,7 @@ pub(super) async fn accept<A: Adopter>(
             continue;
         }
         let _ = stream.set_nodelay(true);
-        // memcached reads nothing while it writes, so a client that sends all before it reads needs the room of the socket.
-        if frontend != SecuredFrontend::Memcached {
-            bound_unsent(&stream);
-        }
+        bound_unsent(&stream);
         let least_loaded = branches.iter_mut().min_by_key(|branch| branch.adopter.load());
         let Branch { core, adopter, accepted } = least_loaded.expect("a node has a core");
         let stream = match core.take_over(stream) {

@@ -24,7 +24,14 @@ use crate::{
 };
 use bytes::BytesMut;
 use shoal_proto::types::Keyspace;
-use std::{io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    pin::pin,
+    sync::Arc,
+    task::{Poll, ready},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
     time::{Instant, timeout},
@@ -77,8 +84,9 @@ where
     Ok(())
 }
 
-async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
-    stream.write_all(bytes).await?;
+/// If it is cancelled, `bytes` keeps what the stream has not taken.
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &mut BytesMut) -> io::Result<()> {
+    stream.write_all_buf(bytes).await?;
     stream.flush().await
 }
 
@@ -93,6 +101,8 @@ pub(super) struct Connection<'a> {
     pub(super) packets: binary::Parser,
     pub(super) input: BytesMut,
     pub(super) output: BytesMut,
+    /// Earlier replies, until the stream has taken and flushed them all.
+    unsent: Option<BytesMut>,
     /// Keys that its last request has named and that are still to be read.
     pub(super) reads: Option<Reads>,
     /// How many keys are read together.
@@ -127,6 +137,7 @@ impl<'a> Connection<'a> {
             packets: binary::Parser::default(),
             input: BytesMut::new(),
             output: BytesMut::new(),
+            unsent: None,
             reads: None,
             pace: Pace::default(),
             is_given_up: false,
@@ -157,18 +168,14 @@ impl<'a> Connection<'a> {
         let (mut shutdown, mut revoked, mut changed) = (rare(shutdown), rare(revoked), rare(changed));
         self.renew();
         loop {
-            let ending = self.answer_all(permit).await;
-            if !self.output.is_empty() {
-                if self.output.len() > limits::SMALL_BODY_BYTES {
-                    self.room.resize(self.input.len() + self.output.len());
-                }
-                let Ok(written) = timeout(limits::RESP_STALL, write(stream, &self.output)).await else {
+            let mut next = self.answer_all(permit).await;
+            if !self.output.is_empty() || self.unsent.is_some() {
+                let Ok(sent) = timeout(limits::RESP_STALL, self.send(stream, &mut next)).await else {
                     return Ok(Some(Ending::SlowReader));
                 };
-                written?;
-                self.output = BytesMut::new();
+                sent?;
             }
-            match ending {
+            match next {
                 // Idle connections hold no room for requests.
                 Next::Read if self.input.is_empty() => {
                     self.input = BytesMut::new();
@@ -197,6 +204,39 @@ impl<'a> Connection<'a> {
                 Err(_) => return Ok(Some(late)),
             }
         }
+    }
+
+    /// Sends the replies. Some clients send all their requests before they read, so it also reads while the socket is full. Once
+    /// requests pile up, it returns early with [`Next::Go`].
+    async fn send<S>(&mut self, stream: &mut S, next: &mut Next) -> io::Result<()>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let mut unsent = self.unsent.take().unwrap_or_default();
+        unsent.unsplit(std::mem::take(&mut self.output));
+        let Self { input, room, dispatcher, identity, .. } = self;
+        // Its buffer stays as large until the last byte is sent.
+        let reply_bytes = unsent.len();
+        let mut may_read = identity.is_some() && !matches!(next, Next::End(_));
+        let is_flushed = poll_fn(|context| {
+            if let Poll::Ready(written) = pin!(write(stream, &mut unsent)).poll(context) {
+                return Poll::Ready(written.map(|()| true));
+            }
+            loop {
+                room.resize(input.len() + reply_bytes);
+                let has_room = unsent.len() < limits::MEMCACHED_UNSENT_BYTES
+                    && dispatcher.buffers().check(limits::MEMCACHED_AHEAD_ROOM_BYTES).is_ok();
+                if !(may_read && has_room) {
+                    return Poll::Pending;
+                } else if matches!(next, Next::Go) && input.len() >= limits::RESP_TURN_BYTES {
+                    return Poll::Ready(Ok(false));
+                }
+                may_read = ready!(pin!(receive(stream, input, 0)).poll(context))? > 0;
+                *next = Next::Go;
+            }
+        });
+        self.unsent = (!is_flushed.await?).then_some(unsent);
+        Ok(())
     }
 
     /// How long the next bytes may take, and what it is when they do not come.
@@ -355,7 +395,7 @@ impl<'a> Connection<'a> {
 
     /// Counts what it holds among what all clients may, once that is more than a little.
     fn keep_count(&mut self) -> Result<(), CoordinatorError> {
-        let held = self.input.len() + self.output.len();
+        let held = self.input.len() + self.output.len() + self.unsent.as_ref().map_or(0, BytesMut::len);
         match held {
             ..=limits::SMALL_BODY_BYTES => self.room.resize(0),
             _ if held > self.room.bytes() => self.dispatcher.buffers().resize(&mut self.room, held)?,

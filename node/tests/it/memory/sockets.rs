@@ -27,9 +27,11 @@ async fn a_socket_holds_little_for_a_client_that_does_not_read() {
     let store = format!("SETRANGE k {} x", VALUE_BYTES - 1);
     check(&mut cluster.connect(0).await, &store, &VALUE_BYTES.to_string()).await;
     let listen = cluster.nodes[0].config.listen;
-    for (port, request) in
-        [(listen.resp, "GET k\r\n"), (listen.http, "GET /cache/k HTTP/1.1\r\nHost: node\r\n\r\n")]
-    {
+    for (port, request) in [
+        (listen.resp, "GET k\r\n"),
+        (listen.memcached.unwrap(), "get k\r\n"),
+        (listen.http, "GET /cache/k HTTP/1.1\r\nHost: node\r\n\r\n"),
+    ] {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(32 << 10).unwrap();
         let mut client = socket.connect(port).await.unwrap();
@@ -52,4 +54,9 @@ async fn a_memcached_client_may_send_all_its_requests_before_it_reads() {
     // Far more than sockets hold follows a reply that nobody reads yet.
     let requests = format!("{set}get k\r\n{}", set.repeat(64));
     timeout(PATIENCE, client.write_all(requests.as_bytes())).await.expect("the node reads on").unwrap();
+    let value = format!("VALUE k 0 {VALUE_BYTES}\r\n{}\r\nEND\r\n", "v".repeat(VALUE_BYTES));
+    let expected = format!("STORED\r\n{value}{}", "STORED\r\n".repeat(64));
+    let mut replies = vec![0; expected.len()];
+    timeout(PATIENCE, client.read_exact(&mut replies)).await.expect("all replies arrive").unwrap();
+    assert!(replies == expected.as_bytes());
 }
