@@ -16,14 +16,19 @@ mod turns;
 mod watchdog;
 
 use crate::limits;
+use futures::FutureExt as _;
 use shoal_peer::in_batches;
 #[cfg(not(madsim))]
 pub(crate) use shoal_socket::Core;
 use slices::{CountRequests, Slices};
-use std::{sync::Arc, time::Duration};
-use ticks::Ticks;
+use std::{
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::Arc,
+    time::Duration,
+};
+pub(crate) use ticks::Ticks;
 use tokio::{
-    sync::Semaphore,
+    sync::{Semaphore, oneshot},
     task::{JoinHandle, yield_now},
     time::Instant,
 };
@@ -113,6 +118,28 @@ impl Cores {
     pub(crate) fn in_background<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<'_, F> {
         // Unboxed, the job would take its room twice.
         self.slices.run(Box::pin(job))
+    }
+
+    /// Runs `job` [in the background](Self::in_background) of the core with this number, for as long as the result is awaited. Numbers
+    /// wrap. Returns `None` if that core has stopped.
+    pub(crate) async fn in_background_of<T: Send + 'static>(
+        &self,
+        number: usize,
+        name: &'static str,
+        job: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        if self.count() == 1 {
+            return Some(self.in_background(job).await);
+        }
+        let ((mut sender, result), cores) = (oneshot::channel(), self.clone());
+        self.spawn(number, name, async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                ended = AssertUnwindSafe(cores.in_background(job)).catch_unwind() => drop(sender.send(ended)),
+            }
+        });
+        result.await.ok().map(|ended| ended.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
     /// Queues behind the other busy connections of this core, for a turn of so many `bytes`. The caller has nothing under way that
@@ -207,6 +234,20 @@ mod tests {
     use super::*;
     use std::time::Duration;
     use tokio::time::Instant;
+
+    #[tokio::test]
+    async fn jobs_spread_over_all_cores_and_end_when_nobody_awaits_them() {
+        let stop = CancellationToken::new();
+        let (cores, _stops) = (Cores::start(2, &stop, Box::new(|| 0)), stop.drop_guard());
+        let thread_of = |number| cores.in_background_of(number, "job", async { std::thread::current().id() });
+        let threads = futures::future::join_all((0..4).map(thread_of)).await;
+        assert!(threads[0] == threads[3] && threads.windows(2).all(|it| it[0] != it[1]), "{threads:?}");
+
+        let (held, dropped) = oneshot::channel::<()>();
+        let endless = std::future::pending().map(|()| drop(held));
+        assert!(cores.in_background_of(1, "job", endless).now_or_never().is_none());
+        dropped.await.unwrap_err();
+    }
 
     #[tokio::test]
     async fn the_watchdog_names_a_task_that_holds_its_core() {

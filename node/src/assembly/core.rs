@@ -229,10 +229,10 @@ impl Core {
                     shutdown.clone(),
                 ),
             ),
-            Worker::new("expiry", expire(local.clone(), shutdown.clone())).in_background(),
+            Worker::new("expiry", expire(local.clone(), peers.cores.ticks, shutdown.clone())).in_background(),
             Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone()))
                 .in_background(),
-            Worker::new("state-file", retry_saves(local.clone(), shutdown.clone())),
+            Worker::new("state-file", retry_saves(local.clone(), peers.cores.ticks, shutdown.clone())),
             Worker::new("flush", local.clone().sweep(shutdown.clone())).in_background(),
         ];
         if local.store.has_flash() {

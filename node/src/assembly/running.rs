@@ -83,6 +83,12 @@ impl RunningNode {
         }
     }
 
+    /// Sleeps for about `period`, until the node wakes for its own periodic work.
+    #[doc(hidden)]
+    pub async fn next_tick(&self, period: Duration) {
+        self.core.replicas.peers.cores.ticks.next(period).await;
+    }
+
     /// The credentials that clients are asked for, to be replaced when they change.
     #[must_use]
     pub fn auth(&self) -> Arc<Auth> {

@@ -1,6 +1,6 @@
 //! Workers that keep the store within its limits, and the state file up to date.
 
-use crate::{mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
+use crate::{cores::Ticks, mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -14,8 +14,8 @@ const LOSS_TURNS: u64 = 10;
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
 
 /// Writes the state file again after a failure, until there is room.
-pub(super) async fn retry_saves(local: Arc<LocalReplica>, shutdown: CancellationToken) {
-    while tokio::time::timeout(SAVE_AGAIN, shutdown.cancelled()).await.is_err() {
+pub(super) async fn retry_saves(local: Arc<LocalReplica>, ticks: Ticks, shutdown: CancellationToken) {
+    while shutdown.run_until_cancelled(ticks.next(SAVE_AGAIN)).await.is_some() {
         if local.ring.save_error().is_some() {
             let _ = local.ring.saved().await;
         }
@@ -23,7 +23,7 @@ pub(super) async fn retry_saves(local: Arc<LocalReplica>, shutdown: Cancellation
 }
 
 /// Reclaims expired entries and outputs, and compresses cold values.
-pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {
+pub(super) async fn expire(local: Arc<LocalReplica>, ticks: Ticks, shutdown: CancellationToken) {
     // By a wall clock that is ahead the store would get there first, and then wait for the cluster's time to come after.
     tokio::select! {
         biased;
@@ -34,7 +34,7 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            () = tokio::time::sleep(EXPIRE_EVERY) => {}
+            () = ticks.next(EXPIRE_EVERY) => {}
         }
         local.lanes().expire_outputs(local.now());
         // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.

@@ -9,15 +9,15 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::{task::spawn_blocking, time::Instant};
 
 const MIB: u64 = 1 << 20;
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// A flood brings some tens of MiB in that time.
 const MEASURE_EVERY: Duration = Duration::from_millis(50);
+/// An excess that has not moved by a MiB for so long is measured half as often, which needs no wake-up of its own. An overdraft has
+/// faded by then.
+const AT_REST_AFTER: Duration = Duration::from_secs(15);
 /// So much excess is left alone, and one part in [`TOLERATED_PART`] of the limit.
 const TOLERATED_BYTES: u64 = 48 * MIB;
 const TOLERATED_PART: u64 = 8;
@@ -49,9 +49,14 @@ pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
 
 /// Tells the nodes their memory, also during a compaction.
 async fn measure(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
+    let (mut noted, mut moved) = (0, Instant::now());
     loop {
-        sleep(MEASURE_EVERY).await;
+        next_tick(nodes, if moved.elapsed() < AT_REST_AFTER { MEASURE_EVERY } else { 2 * MEASURE_EVERY })
+            .await;
         let excess = excess(stored.load(Relaxed));
+        if excess.abs_diff(noted) >= MIB {
+            (noted, moved) = (excess, Instant::now());
+        }
         nodes.iter().for_each(|node| node.note_beside_store(excess / nodes.len() as u64));
     }
 }
@@ -64,7 +69,7 @@ async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
     let mut floor = 0;
     let (mut next_release, mut next_compaction) = (Instant::now(), Instant::now());
     loop {
-        sleep(CHECK_EVERY).await;
+        next_tick(nodes, CHECK_EVERY).await;
         let tolerated: u64 = nodes.iter().map(|node| tolerated(node.live().max_memory())).sum();
         stored.store(counted(nodes).await, Relaxed);
         let (notable, found) = (tolerated / NOTABLE_PART, excess(stored.load(Relaxed)));
@@ -92,6 +97,13 @@ async fn trim(nodes: &[&RunningNode], stored: &AtomicU64) -> Infallible {
                 (floor, next_compaction) = (before.min(after), Instant::now() + began.elapsed() * REST);
             }
         }
+    }
+}
+
+async fn next_tick(nodes: &[&RunningNode], period: Duration) {
+    match nodes.first() {
+        Some(node) => node.next_tick(period).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -14,7 +14,7 @@ impl Ticks {
         Self { began: Instant::now() }
     }
 
-    /// Sleeps for about `period`, which should be a multiple of 100 ms. Ticks that were missed are not made up for.
+    /// Sleeps for about `period`, which should be a multiple or a divisor of 100 ms. Ticks that were missed are not made up for.
     pub(crate) async fn next(self, period: Duration) {
         sleep_until(self.began + next_tick(self.began.elapsed(), period)).await;
     }

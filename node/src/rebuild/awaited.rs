@@ -4,15 +4,16 @@
 use crate::replica::{LocalReplica, Replicas};
 use parking_lot::Mutex;
 use shoal_proto::types::{Entry, Key, NodeId, Vnode};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// How long members have to tell the sizes, and how often a rebuild that waits asks them.
 const ASKING: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+/// Clones share the counts.
+#[derive(Clone, Default)]
 pub(super) struct Awaited {
-    vnodes: Mutex<BTreeMap<Vnode, Bytes>>,
+    vnodes: Arc<Mutex<BTreeMap<Vnode, Bytes>>>,
     asked: Option<Instant>,
 }
 
@@ -37,7 +38,7 @@ impl Awaited {
         self.asked = Some(Instant::now());
         for vnode in open {
             let sizes = rooms.values().filter_map(|it| it.footprint.vnodes.get(usize::from(vnode.0)));
-            self.vnodes.get_mut().entry(*vnode).or_default().held = sizes.copied().max().unwrap_or(0);
+            self.vnodes.lock().entry(*vnode).or_default().held = sizes.copied().max().unwrap_or(0);
         }
         self.tell(&replicas.local);
     }
@@ -57,7 +58,7 @@ impl Awaited {
 
     /// Awaits nothing of other vnodes than the `open` ones.
     pub(super) fn follow(&mut self, local: &LocalReplica, open: &[Vnode]) {
-        self.vnodes.get_mut().retain(|vnode, _| open.binary_search(vnode).is_ok());
+        self.vnodes.lock().retain(|vnode, _| open.binary_search(vnode).is_ok());
         self.tell(local);
     }
 

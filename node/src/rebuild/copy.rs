@@ -8,14 +8,20 @@
 //! has everything. A node inherits the gaps unless it has compared all co-owners.
 
 use super::{
-    Rebuild, change_of,
+    Rebuild,
+    awaited::Awaited,
+    change_of,
     source::{Source, Sources},
 };
-use crate::mutant;
+use crate::{
+    metrics::Metrics,
+    mutant,
+    replica::{PageWindow, Replicas},
+};
 use shoal_membership::hooks::sometimes;
 use shoal_peer::message::{Changes, Entries};
 use shoal_proto::types::{Entry, Key, Listed, NodeId, Tag, Vnode};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// About what one line of a list takes on the wire.
 const LISTED_BYTES: usize = 44;
@@ -53,9 +59,17 @@ pub(super) struct Copied {
     pub(super) refused: u64,
 }
 
+/// What the jobs of one rebuild share, on whichever cores they run.
+struct Shared {
+    replicas: Replicas,
+    metrics: Arc<Metrics>,
+    window: Arc<PageWindow>,
+    awaited: Awaited,
+}
+
 /// A job at work. Each step is `None` if it did not come to its end.
 struct Copying<'a> {
-    rebuild: &'a Rebuild,
+    rebuild: &'a Shared,
     sources: Sources<'a>,
     /// The change of members under which it began.
     change: u64,
@@ -70,9 +84,17 @@ impl Rebuild {
     }
 
     /// Runs a job that was planned during this `change` of members.
-    pub(super) async fn copy(&self, Job { vnode, base, sources }: Job, change: u64) -> Copied {
+    pub(super) fn copy(&self, job: Job, change: u64) -> impl Future<Output = Copied> + use<> {
+        let (replicas, metrics) = (self.replicas.clone(), self.metrics.clone());
+        Shared { replicas, metrics, window: self.window.clone(), awaited: self.awaited.clone() }
+            .copy(job, change)
+    }
+}
+
+impl Shared {
+    async fn copy(self, Job { vnode, base, sources }: Job, change: u64) -> Copied {
         let done = Copied { vnode, base, complete: Vec::new(), refused: 0 };
-        let mut copying = Copying { rebuild: self, sources: Sources(&self.replicas), change, done };
+        let mut copying = Copying { rebuild: &self, sources: Sources(&self.replicas), change, done };
         for source in sources {
             if copying.take_from(&source).await.is_some() {
                 copying.done.complete.push(source.node);
@@ -108,7 +130,7 @@ impl Copying<'_> {
     }
 
     async fn take_all(&mut self, source: &Source) -> Option<Base> {
-        let (Rebuild { window, replicas, awaited, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let (Shared { window, replicas, awaited, .. }, vnode) = (self.rebuild, self.done.vnode);
         let mut after = None;
         loop {
             let admitted = window.admit(&replicas.peers, &source.node).await;
@@ -128,7 +150,7 @@ impl Copying<'_> {
     }
 
     async fn take_eviction_records(&self, source: &Source) -> Option<()> {
-        let (Rebuild { window, replicas, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let (Shared { window, replicas, .. }, vnode) = (self.rebuild, self.done.vnode);
         let mut after = None;
         loop {
             let _admitted = window.admit(&replicas.peers, &source.node).await;
@@ -143,7 +165,7 @@ impl Copying<'_> {
     }
 
     async fn take_missing(&mut self, source: &Source, above: Option<Tag>) -> Option<()> {
-        let (Rebuild { window, replicas, .. }, vnode, base) = (self.rebuild, self.done.vnode, self.done.base);
+        let (Shared { window, replicas, .. }, vnode, base) = (self.rebuild, self.done.vnode, self.done.base);
         let (local, mut after) = (&replicas.local, None);
         loop {
             let admitted = window.admit(&replicas.peers, &source.node).await;
@@ -164,7 +186,7 @@ impl Copying<'_> {
     }
 
     async fn fetch(&mut self, source: &Source, mut wanted: &[Listed]) -> Option<()> {
-        let Rebuild { window, replicas, .. } = self.rebuild;
+        let Shared { window, replicas, .. } = self.rebuild;
         while !wanted.is_empty() {
             sometimes("copy fetched what it lacked");
             let _admitted = window.admit(&replicas.peers, &source.node).await;
@@ -183,7 +205,7 @@ impl Copying<'_> {
     }
 
     async fn store(&mut self, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {
-        let Rebuild { window, replicas, metrics, .. } = self.rebuild;
+        let Shared { window, replicas, metrics, .. } = self.rebuild;
         replicas.local.store.await_flash().await;
         self.is_current().then_some(())?;
         window.count(bytes_of(entries));
@@ -203,7 +225,7 @@ impl Copying<'_> {
 
     /// Anti-entropy goes on after a change, and may have dropped a tombstone that outranks an entry of a late page.
     fn is_current(&self) -> bool {
-        self.change == 0 || self.change == change_of(&self.rebuild.cluster.glance())
+        self.change == 0 || self.change == change_of(&self.rebuild.replicas.local.cluster.glance())
     }
 }
 

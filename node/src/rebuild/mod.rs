@@ -90,7 +90,7 @@ pub struct Rebuild {
     pulled: BTreeMap<Vnode, Pulled>,
     /// Where the next step begins to copy, so that vnodes that fail keep no others waiting.
     next: Vnode,
-    window: PageWindow,
+    window: Arc<PageWindow>,
     /// The sources that have sent their most used entries.
     warmed: BTreeSet<NodeId>,
     /// When there last were enough co-owners that hold memory of a vnode; its beginning if there never were.
@@ -121,7 +121,7 @@ impl Rebuild {
             config,
             pulled: BTreeMap::new(),
             next: Vnode(0),
-            window: PageWindow::new(),
+            window: PageWindow::new().into(),
             warmed: BTreeSet::new(),
             hopeful: BTreeMap::new(),
             covered: BTreeSet::new(),
@@ -175,7 +175,7 @@ impl Rebuild {
                     changed = views.changed() => if changed.is_err() { return },
                     () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
-                (self.window, self.warmed) = (PageWindow::new(), BTreeSet::new());
+                (self.window, self.warmed) = (PageWindow::new().into(), BTreeSet::new());
             } else if !self.step(&view, open, behind, &missed).await {
                 tokio::time::sleep(RETRY).await;
             }
@@ -307,20 +307,20 @@ impl Rebuild {
         advanced
     }
 
-    /// Runs as many of `jobs`, which ascend by vnode, as fit a step whose questions have taken the time `asking`.
+    /// Runs as many of `jobs`, which ascend by vnode, as fit a step whose questions have taken the time `asking`. They spread over
+    /// all cores.
     async fn copy_some(&mut self, view: &ClusterView, mut jobs: Vec<Job>, asking: Duration) -> Vec<Copied> {
         let until = Instant::now() + SLICE.max(asking * SLICE_PER_QUESTION);
         jobs.retain(|job| !job.sources.is_empty());
         let first = jobs.partition_point(|job| job.vnode < self.next);
         jobs.rotate_left(first);
         let order = Vec::from_iter(jobs.iter().map(|job| job.vnode));
-        let each = jobs
-            .into_iter()
-            .take_while(|_| Instant::now() < until)
-            .map(|job| self.replicas.peers.cores.in_background(self.copy(job, change_of(view))));
-        let copied: Vec<Copied> = stream::iter(each).buffer_unordered(limits::REBUILD_VNODES).collect().await;
+        let each = jobs.into_iter().take_while(|_| Instant::now() < until).enumerate().map(|(core, job)| {
+            self.replicas.peers.cores.in_background_of(core, "rebuild", self.copy(job, change_of(view)))
+        });
+        let copied: Vec<_> = stream::iter(each).buffer_unordered(limits::REBUILD_VNODES).collect().await;
         self.next = order.get(copied.len()).copied().unwrap_or(Vnode(0));
-        copied
+        copied.into_iter().flatten().collect()
     }
 
     /// Has the vnodes wait that had no room in an attempt that `began` then.

@@ -334,8 +334,12 @@ impl Handler for Parts {
             (GetPauses(_), _) => Some(Reply::GetPauses(self.peers.cores.pauses.recent())),
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
             (GetEntries(call), _) => {
+                let (cores, core) = (self.peers.cores.clone(), call.walk.vnode.0.into());
                 let page = walks::get_entries(self.local.clone(), peer.clone(), call.walk);
-                return Served::Later(self.in_background(page));
+                let reply = async move {
+                    cores.in_background_of(core, "page", page).await.unwrap_or(Reply::GetEntries(None))
+                };
+                return Served::Later(self.peers.cores.watch("page", reply).boxed());
             }
             (ListChanges(call), _) => {
                 let (local, peer) = (self.local.clone(), peer.clone());
