@@ -19,22 +19,31 @@ pub(crate) fn of(slow: &BTreeSet<NodeId>, undialled: &BTreeSet<NodeId>) -> Compl
 
 /// For each of the `members`, the living ones that cannot dial it.
 pub(crate) fn undialled_by(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<Vec<u16>> {
-    let living = (0..).zip(members).filter(|(_, member)| member.live);
-    let heard = Vec::from_iter(living.filter_map(|(index, it)| Some((index, by_node.get(&it.node_id)?))));
-    let callers = |member: &MemberView| {
-        let hash = undialled_hash(&member.node_id);
-        heard.iter().filter(|(_, complaints)| complaints.contains(&hash)).map(|(index, _)| *index).collect()
-    };
-    members.iter().map(callers).collect()
+    complainers(members, by_node, undialled_hash)
+}
+
+/// For each of the `members`, the living ones whose complaints have this `hash` of its name.
+fn complainers(
+    members: &[MemberView],
+    by_node: &BTreeMap<NodeId, Complaints>,
+    hash: fn(&NodeId) -> u64,
+) -> Vec<Vec<u16>> {
+    let mut by_hash = BTreeMap::<u64, Vec<u16>>::new();
+    for (index, member) in (0..).zip(members).filter(|(_, member)| member.live) {
+        for named in by_node.get(&member.node_id).into_iter().flatten() {
+            by_hash.entry(*named).or_default().push(index);
+        }
+    }
+    members.iter().map(|member| by_hash.remove(&hash(&member.node_id)).unwrap_or_default()).collect()
 }
 
 /// For each of the `members`, whether it is an end of a broken link. The ends take each other for dead, so a third owner has to lead.
 /// A member that nobody can dial is no such end: the others agree on a leader without it.
-pub(crate) fn with_broken_link(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<bool> {
+pub(crate) fn with_broken_link(members: &[MemberView], undialled_by: &[Vec<u16>]) -> Vec<bool> {
     let (mut ends, living) = (vec![false; members.len()], members.iter().filter(|it| it.live).count());
-    for (index, callers) in undialled_by(members, by_node).into_iter().enumerate() {
+    for (index, callers) in undialled_by.iter().enumerate() {
         if !callers.is_empty() && callers.len() < living - usize::from(members[index].live) {
-            callers.into_iter().map(usize::from).chain([index]).for_each(|end| ends[end] = true);
+            callers.iter().copied().map(usize::from).chain([index]).for_each(|end| ends[end] = true);
         }
     }
     ends
@@ -42,14 +51,13 @@ pub(crate) fn with_broken_link(members: &[MemberView], by_node: &BTreeMap<NodeId
 
 /// For each of the `members`, whether it lives and at least half of the other living ones complain of it.
 pub(crate) fn judge(members: &[MemberView], by_node: &BTreeMap<NodeId, Complaints>) -> Vec<bool> {
-    let living = || members.iter().filter(|member| member.live);
-    let (heard, voters) =
-        (Vec::from_iter(living().filter_map(|it| by_node.get(&it.node_id))), living().count());
-    let is_slow = |member: &MemberView| {
-        let count = heard.iter().filter(|complaints| complaints.contains(&hash(&member.node_id))).count();
-        member.live && count > 0 && 2 * count >= voters - 1
-    };
-    members.iter().map(is_slow).collect()
+    let voters = members.iter().filter(|member| member.live).count();
+    let counts = complainers(members, by_node, hash).into_iter().map(|it| it.len());
+    members
+        .iter()
+        .zip(counts)
+        .map(|(member, count)| member.live && count > 0 && 2 * count >= voters - 1)
+        .collect()
 }
 
 fn hash(node: &NodeId) -> u64 {

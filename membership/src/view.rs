@@ -649,13 +649,14 @@ impl Facts {
         });
         let members: Vec<MemberView> = members.collect();
         let is_ready = |member: &MemberView| self.nodes.get(&member.node_id).is_some_and(|node| node.ready);
+        let undialled_by = complaints::undialled_by(&members, &self.complaints);
         ClusterView {
             me: self.me.node_id.clone(),
             record: self.record.clone(),
             ready: members.iter().map(is_ready).collect(),
             slow: complaints::judge(&members, &self.complaints),
-            with_broken_link: complaints::with_broken_link(&members, &self.complaints),
-            undialled_by: complaints::undialled_by(&members, &self.complaints),
+            with_broken_link: complaints::with_broken_link(&members, &undialled_by),
+            undialled_by,
             members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),

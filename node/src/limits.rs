@@ -47,8 +47,13 @@ pub use shoal_peer::limits::{
     BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
-
 pub(crate) use shoal_peer::limits::FEW_PEERS;
+
+/// Whether so many `members` pace their work, so that it does not grow with their square.
+pub(crate) const fn is_large_cluster(members: usize) -> bool {
+    members > FEW_PEERS + 1
+}
+
 pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
 
 /// Plain reads and writes that a core may have under way at other nodes after a rest: those of one whole pipeline.

@@ -84,7 +84,7 @@ impl Gap {
     }
 
     fn stride(&self) -> u64 {
-        if self.members.count > limits::FEW_PEERS + 1 { STRIDE } else { 1 }
+        if limits::is_large_cluster(self.members.count) { STRIDE } else { 1 }
     }
 
     pub(super) fn horizon(&self) -> u64 {

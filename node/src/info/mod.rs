@@ -30,7 +30,7 @@ use crate::{
     metrics::{self, Connections, Load, Metrics},
     quota::Quotas,
     region::Regions,
-    replica::{InboundLinks, LocalReplica, Peers, Reporter},
+    replica::{InboundLinks, LocalReplica, Peers, Reporter, pacing::rest_after},
     request_log::Samples,
     runtime_config::RuntimeConfig,
     timekeeper::Timekeeper,
@@ -64,7 +64,6 @@ use std::{
 };
 use survey::Survey;
 use tokio::time::Instant;
-use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -416,7 +415,17 @@ impl ClusterInfo for NodeFacts {
 
     fn topologies(&self) -> BoxStream<'static, Topology> {
         let mut last = None;
-        let views = WatchStream::new(self.parts.cluster.subscribe());
+        let views = futures::stream::unfold(
+            (self.parts.cluster.subscribe(), None::<Arc<ClusterView>>),
+            async |(mut views, before)| {
+                if let Some(before) = before {
+                    rest_after(&before).await;
+                    views.changed().await.ok()?;
+                }
+                let view = views.borrow_and_update().clone();
+                Some((view.clone(), (views, Some(view))))
+            },
+        );
         // Most views differ in what clients need not know.
         let changes = views.filter_map(move |view| {
             let topology = topology(&view);
@@ -539,16 +548,17 @@ fn topology(view: &ClusterView) -> Topology {
                 capacity: member.capacity,
             }
         });
-    let is_gateway = |node: &&NodeInfo| record.is_none_or(|r| r.index_of(&node.node_id).is_none());
-    let gateways = view.nodes().values().filter(is_gateway).map(|node| TopologyNode {
-        node_id: node.node_id.clone(),
-        zone: node.zone.clone(),
-        grpc_address: node.addresses.grpc.clone(),
-        live: node.live,
-        ready: node.ready,
-        member: false,
-        capacity: node.capacity,
-    });
+    let names = BTreeSet::from_iter(view.members().iter().map(|member| &member.node_id));
+    let gateways =
+        view.nodes().values().filter(|node| !names.contains(&node.node_id)).map(|node| TopologyNode {
+            node_id: node.node_id.clone(),
+            zone: node.zone.clone(),
+            grpc_address: node.addresses.grpc.clone(),
+            live: node.live,
+            ready: node.ready,
+            member: false,
+            capacity: node.capacity,
+        });
     Topology {
         cluster_id: record.map_or(0, |r| r.cluster_id()),
         epoch: record.map_or(0, |r| r.epoch()),

@@ -95,7 +95,10 @@ impl NodeFacts {
             let view = cluster.view();
             // Nobody complains of a gateway.
             let any = || {
-                view.living().into_iter().find(|it| Some(*it) != view.my_index() && inbound.list().is_empty())
+                view.living()
+                    .into_iter()
+                    .find(|it| Some(*it) != view.my_index())
+                    .filter(|_| inbound.list().is_empty())
             };
             let mut notice = None;
             if let Some(asked) = view.my_index().and_then(|me| view.undialled_by(me)).or_else(any)

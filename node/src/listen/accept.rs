@@ -78,6 +78,10 @@ impl Adopter for Direct {
     }
 }
 
+/// The port of peers takes so many connections in one turn. With one, a starved node of a large cluster would reach each call only after
+/// its peer had given up and called again.
+const PEERS_IN_A_ROW: usize = 32;
+
 /// Accepts connections until `closing` is cancelled or the frontend has ended. With `handshakes` the frontend has TLS.
 pub(super) async fn accept<A: Adopter>(
     frontend: SecuredFrontend,
@@ -90,6 +94,7 @@ pub(super) async fn accept<A: Adopter>(
     let (mut complaints, mut freezes) = (LogGate::new(limits::LOGGED_AGAIN), pauses.freezes());
     // Each with the earliest time at which it may have been opened.
     let mut taken = VecDeque::new();
+    let mut in_a_row = 0;
     loop {
         let Some((connection, opened)) = taken.pop_front() else {
             let first = tokio::select! {
@@ -147,7 +152,10 @@ pub(super) async fn accept<A: Adopter>(
         }
         // Those who are connected come first: to let one in costs several times what an answer does, and whoever has waited
         // too long for an answer comes back as one more who knocks.
-        tokio::task::yield_now().await;
+        in_a_row = (in_a_row + 1) % if frontend == SecuredFrontend::Grpc { PEERS_IN_A_ROW } else { 1 };
+        if in_a_row == 0 {
+            tokio::task::yield_now().await;
+        }
         if adopter.is_crowded() {
             tokio::time::sleep(limits::CROWDED_PAUSE).await;
         }

@@ -32,6 +32,7 @@ mod local;
 mod losses;
 mod misses;
 mod outcomes;
+pub(crate) mod pacing;
 mod paxos;
 mod peers;
 mod plain_writes;

@@ -14,14 +14,14 @@ use super::{
     LinkCounters, LocalReplica, ReplicaError, ReplicaRequest, Replicas, handshake::Identity,
     transfer::Transfers,
 };
-use crate::{cores::Cores, tls::Tls};
+use crate::{cores::Cores, limits::is_large_cluster, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
 use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Handshakes, Link, LinkParts, limits::FEW_PEERS, message::GetPauses};
+use shoal_peer::{Handshakes, Link, LinkParts, message::GetPauses};
 use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
@@ -135,7 +135,7 @@ impl Peers {
             let delays = self.peers.read().iter().map(sample).collect();
             let undialled = undialled.judge(&self.cluster.view(), |node| self.dial_error(node).is_some());
             self.cluster.set_complaints(&slowness.judge(&delays), &undialled);
-            if self.cluster.glance().members().len() > FEW_PEERS + 1 {
+            if is_large_cluster(self.cluster.glance().members().len()) {
                 // The link times the answer, so nobody has to wait for it.
                 slowness.suspects().for_each(|peer| drop(self.ask(peer, GetPauses, SAMPLE)));
             }

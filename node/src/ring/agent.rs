@@ -8,7 +8,7 @@ use super::{
     founding::{Founders, Lull, Wait, has_unfit_seat},
     member, reshaped,
 };
-use crate::replica::{Done, Peers, ReplicaRequest};
+use crate::replica::{Done, Peers, ReplicaRequest, pacing::rest_after};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
     Cluster, ClusterView, LogGate, NodeInfo,
@@ -159,6 +159,7 @@ impl RingAgent {
         loop {
             let view = views.borrow_and_update().clone();
             let is_at_rest = self.look_around(&view).await;
+            shutdown.run_until_cancelled(rest_after(&view)).await;
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,

@@ -14,15 +14,21 @@ use tokio::time::{Instant, sleep};
 
 /// So many samples in a row make a complaint. Gossip has noticed a death by then.
 const SAMPLES: u8 = 5;
+const MOST_SAMPLES: u8 = 30;
 /// How long a member may dial a node on request, and how often it is asked meanwhile.
 const DIAL: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// An earlier error may be that of an old call.
 const CALLED_AGAIN: Duration = Duration::from_secs(1);
 
-/// For how many samples in a row each member has gossiped, and been out of reach.
 #[derive(Default)]
-pub(super) struct Undialled(BTreeMap<NodeId, u8>);
+pub(super) struct Undialled {
+    /// For how many samples in a row each member has gossiped, and been out of reach.
+    samples: BTreeMap<NodeId, u8>,
+    /// How many make a complaint: one for each of the members that have been out of reach together, if that is more than usual. A zone
+    /// that restarts takes long to answer all calls, and the complaints of all nodes would only flood gossip meanwhile.
+    needed: u8,
+}
 
 impl Undialled {
     /// Pure: takes a sample. A member that this node reaches `has_failed` if its bulk stream cannot be opened. Returns the members to complain of.
@@ -31,10 +37,15 @@ impl Undialled {
         view: &ClusterView,
         has_failed: impl Fn(&NodeId) -> bool,
     ) -> BTreeSet<NodeId> {
-        let counted = |node: &NodeId| (node.clone(), self.0.get(node).map_or(1, |it| it.saturating_add(1)));
+        let counted =
+            |node: &NodeId| (node.clone(), self.samples.get(node).map_or(1, |it| it.saturating_add(1)));
         let reached = view.members().iter().filter(|member| member.live).map(|member| &member.node_id);
-        self.0 = unreached(view).chain(reached.filter(|node| has_failed(node))).map(counted).collect();
-        let lasting = self.0.iter().filter(|(_, samples)| **samples >= SAMPLES && !is_at_fault(view));
+        self.samples = unreached(view).chain(reached.filter(|node| has_failed(node))).map(counted).collect();
+        let is_awaited = self.samples.values().any(|samples| *samples < self.needed);
+        let together = u8::try_from(self.samples.len()).unwrap_or(u8::MAX).clamp(SAMPLES, MOST_SAMPLES);
+        self.needed = if is_awaited { together.max(self.needed) } else { together };
+        let is_at_fault = is_at_fault(view);
+        let lasting = self.samples.iter().filter(|(_, samples)| **samples >= self.needed && !is_at_fault);
         lasting.map(|(node, _)| node.clone()).collect()
     }
 }
@@ -128,6 +139,16 @@ impl Replicas {
 mod tests {
     use super::*;
     use crate::test_support::{cluster_of, node_id};
+
+    #[test]
+    fn members_that_fail_together_get_longer_and_the_last_of_them_is_still_complained_of() {
+        let (view, mut undialled) = (cluster_of(30, 3, 32).view(), Undialled::default());
+        let mut complaints = |failing: usize| {
+            undialled.judge(&view, |node| (1..=failing).any(|it| node_id(it) == *node)).len()
+        };
+        assert_eq!([10, 10, 10, 10, 10, 10, 3, 1, 1, 1].map(&mut complaints), [0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+        assert_eq!([0, 1, 1, 1, 1, 1].map(complaints), [0, 0, 0, 0, 0, 1]);
+    }
 
     #[test]
     fn a_node_complains_of_whom_it_cannot_dial_for_long_unless_that_is_most_members() {
