@@ -518,14 +518,17 @@ impl Cluster {
         facts.complaints.get(&facts.me.node_id).cloned().unwrap_or_default()
     }
 
-    /// Replaces the complaints of the other nodes.
+    /// Replaces the complaints of the other nodes. Most change no verdict in a large cluster, and so make no new view.
     #[cfg(feature = "gossip")]
     pub(crate) fn observe_complaints(&self, mut all: BTreeMap<NodeId, Complaints>) {
         self.change(|facts| {
             all.extend(
                 facts.complaints.get(&facts.me.node_id).map(|own| (facts.me.node_id.clone(), own.clone())),
             );
+            let ClusterView { members, slow, undialled_by, .. } = &**self.glance();
             facts.hear_complaints(all)
+                && (complaints::judge(members, &facts.complaints) != *slow
+                    || complaints::undialled_by(members, &facts.complaints) != *undialled_by)
         });
     }
 

@@ -42,12 +42,12 @@ pub use shoal_store::limits::{
 };
 
 pub(crate) use shoal_commands::limits::{ROUND_KEY_BYTES, ROUND_KEYS};
+pub(crate) use shoal_peer::limits::FEW_PEERS;
 pub(crate) use shoal_peer::limits::PEER_MESSAGE_BYTES;
 pub use shoal_peer::limits::{
     BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
-pub(crate) use shoal_peer::limits::FEW_PEERS;
 
 /// Whether so many `members` pace their work, so that it does not grow with their square.
 pub(crate) const fn is_large_cluster(members: usize) -> bool {

@@ -39,7 +39,14 @@ pub(super) struct Agent {
 
 /// What the other nodes have published, by their names. It outlasts chitchat's own memory, and only changes are parsed.
 #[derive(Default)]
-pub(super) struct Descriptions(BTreeMap<Arc<str>, Description>);
+pub(super) struct Descriptions {
+    nodes: BTreeMap<Arc<str>, Description>,
+    /// What the last observation was made of.
+    sighted: Vec<Sighting>,
+}
+
+/// A node's name and start, whether it lives, and the version of its keys that chitchat has.
+type Sighting = (Arc<str>, Start, bool, Option<u64>);
 
 #[derive(Default)]
 struct Description {
@@ -145,12 +152,12 @@ impl Agent {
         let _ = self.handle.gossip(address);
     }
 
-    /// What is known now, of dead nodes and of those too new to be believed alive as well.
+    /// What is known now, of dead nodes and of those too new to be believed alive as well. `None` if nothing has changed.
     pub(super) async fn observe(
         &self,
         filter: &SharedFilter,
         descriptions: &mut Descriptions,
-    ) -> Observation {
+    ) -> Option<Observation> {
         let chitchat = self.handle.chitchat();
         let chitchat = chitchat.lock().await;
         descriptions.observe(&chitchat, filter)
@@ -172,16 +179,23 @@ impl Agent {
 }
 
 impl Descriptions {
-    fn observe(&mut self, chitchat: &Chitchat, filter: &SharedFilter) -> Observation {
+    fn observe(&mut self, chitchat: &Chitchat, filter: &SharedFilter) -> Option<Observation> {
         let id = |name: &Arc<str>, start: Start| ChitchatId::new(name.clone(), start.number, start.address);
         let detected: BTreeSet<_> = chitchat.live_nodes().collect();
         let shown =
             filter.with(|it, now| it.roster.review(|name, start| detected.contains(&id(name, start)), now));
-        let (mut before, mut seen) = (std::mem::take(&mut self.0), Observation::default());
-        for (name, start, is_live) in shown {
+        let sighted = Vec::from_iter(shown.into_iter().map(|(name, start, is_live)| {
+            let version = chitchat.node_state(&id(&name, start)).map(NodeState::max_version);
+            (name, start, is_live, version)
+        }));
+        if std::mem::replace(&mut self.sighted, sighted) == self.sighted {
+            return None;
+        }
+        let (mut before, mut seen) = (std::mem::take(&mut self.nodes), Observation::default());
+        for (name, start, is_live, _) in self.sighted.iter().cloned() {
             let state = chitchat.node_state(&id(&name, start));
             let description = before.remove(&name).unwrap_or_default();
-            let description = self.0.entry(name).or_insert(description);
+            let description = self.nodes.entry(name).or_insert(description);
             state.inspect(|state| description.update(start, state));
             let Some((described, node)) = &description.node else { continue };
             let node = NodeInfo { live: is_live && *described == start, ..node.clone() };
@@ -193,7 +207,7 @@ impl Descriptions {
             }
             seen.nodes.push(node);
         }
-        seen
+        Some(seen)
     }
 }
 

@@ -182,7 +182,7 @@ impl Driver {
 
     async fn observe(&mut self, agent: &Agent) {
         let Launcher { cluster, filter, .. } = &self.launcher;
-        let observation = agent.observe(filter, &mut self.descriptions).await;
+        let Some(observation) = agent.observe(filter, &mut self.descriptions).await else { return };
         cluster.observe_wishes(observation.wishes);
         cluster.observe_nodes(observation.nodes);
         cluster.observe_complaints(observation.complaints);

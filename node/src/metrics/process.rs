@@ -4,6 +4,8 @@ use super::{Family, Value};
 use std::{
     env::consts::{ARCH, OS},
     fs, io,
+    os::unix::fs::FileExt as _,
+    sync::OnceLock,
 };
 
 /// Linux counts processor time and starts in hundredths of a second, whatever its own tick.
@@ -22,8 +24,12 @@ pub(crate) fn platform() -> String {
 /// Resident memory of this process in bytes, where the operating system reports it.
 #[must_use]
 pub fn resident_bytes() -> Option<u64> {
-    // A node asks 25 times a second, and the kernel takes much longer to write `status`.
-    let pages = fs::read_to_string("/proc/self/statm").ok()?;
+    // A node asks up to 25 times a second. The kernel takes much longer to write `status`, or to open the file again.
+    static FILE: OnceLock<fs::File> = OnceLock::new();
+    let open = || fs::File::open("/proc/self/statm").ok().map(|file| FILE.get_or_init(|| file));
+    let mut text = [0; 128];
+    let length = FILE.get().or_else(open)?.read_at(&mut text, 0).ok()?;
+    let pages = str::from_utf8(&text[..length]).ok()?;
     Some(pages.split(' ').nth(1)?.parse::<u64>().ok()? * rustix::param::page_size() as u64)
 }
 
