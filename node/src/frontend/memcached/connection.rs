@@ -207,7 +207,7 @@ impl<'a> Connection<'a> {
     }
 
     /// Sends the replies. Some clients send all their requests before they read, so it also reads while the socket is full. Once
-    /// requests pile up, it returns early with [`Next::Go`].
+    /// further requests have arrived, it returns early with [`Next::Go`].
     async fn send<S>(&mut self, stream: &mut S, next: &mut Next) -> io::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -228,7 +228,7 @@ impl<'a> Connection<'a> {
                     && dispatcher.buffers().check(limits::MEMCACHED_AHEAD_ROOM_BYTES).is_ok();
                 if !(may_read && has_room) {
                     return Poll::Pending;
-                } else if matches!(next, Next::Go) && input.len() >= limits::RESP_TURN_BYTES {
+                } else if matches!(next, Next::Go) && !input.is_empty() {
                     return Poll::Ready(Ok(false));
                 }
                 may_read = ready!(pin!(receive(stream, input, 0)).poll(context))? > 0;

@@ -2,7 +2,10 @@
 
 use crate::{
     protocols::databases::check,
-    support::cluster::{PATIENCE, TestCluster},
+    support::{
+        cluster::{PATIENCE, TestCluster, eventually},
+        raw::Raw,
+    },
 };
 use std::net::SocketAddr;
 use tokio::{
@@ -52,8 +55,10 @@ async fn a_memcached_client_may_send_all_its_requests_before_it_reads() {
     let mut client = socket.connect(cluster.nodes[0].config.listen.memcached.unwrap()).await.unwrap();
     let set = format!("set k 0 0 {VALUE_BYTES}\r\n{}\r\n", "v".repeat(VALUE_BYTES));
     // Far more than sockets hold follows a reply that nobody reads yet.
-    let requests = format!("{set}get k\r\n{}", set.repeat(64));
+    let requests = format!("{set}get k\r\n{}set last 0 0 1 noreply\r\nv\r\n", set.repeat(64));
     timeout(PATIENCE, client.write_all(requests.as_bytes())).await.expect("the node reads on").unwrap();
+    let mut other = Raw::connect(cluster.nodes[0].config.listen.resp).await;
+    eventually("the last request has run", async || other.ask(&[b"EXISTS", b"last"]).await == ":1").await;
     let value = format!("VALUE k 0 {VALUE_BYTES}\r\n{}\r\nEND\r\n", "v".repeat(VALUE_BYTES));
     let expected = format!("STORED\r\n{value}{}", "STORED\r\n".repeat(64));
     let mut replies = vec![0; expected.len()];
