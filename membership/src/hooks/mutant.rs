@@ -39,3 +39,11 @@ fn chosen() -> Option<&'static str> {
 pub fn newcomer_wins() -> bool {
     active("newcomer_wins")
 }
+
+/// The deliberate bug of an owner that tracks a key by itself before it holds the value. Tracking and the store both stand against it.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn track_in_empty_store() -> bool {
+    active("track_in_empty_store")
+}

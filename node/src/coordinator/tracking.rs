@@ -1,7 +1,7 @@
 //! What the tracking of clients' copies needs to know about keys.
 
 use super::{Coordinator, Job, RequestOptions};
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, hooks::mutant};
 use shoal_proto::types::{Consistency, Key, NodeId, Version};
 
 impl Coordinator {
@@ -15,7 +15,8 @@ impl Coordinator {
     pub(crate) fn hears_every_change(&self, key: &Key) -> Option<u64> {
         let (hash, local, view) = (self.hears_of(key)?, &self.replicas.local, self.cluster.glance());
         let vnode = view.vnode_of(key.as_bytes())?;
-        let gets_every_version = local.store.is_whole() && local.is_current(vnode, self.now());
+        let gets_every_version =
+            local.store.is_whole() && (local.is_current(vnode, self.now()) || mutant::track_in_empty_store());
         (gets_every_version || view.owners(vnode).len() == 1 || local.store.holds(vnode, hash))
             .then_some(hash)
     }

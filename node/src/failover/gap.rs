@@ -3,7 +3,7 @@
 //! Times are milliseconds. Silence is counted in probes, so a node that is only starved is as patient as it is slow.
 
 use super::Reach;
-use crate::{cores::pauses::FREEZE_MS, limits};
+use crate::{cores::pauses::FREEZE_MS, limits, mutant};
 use shoal_proto::types::NodeId;
 use std::{collections::BTreeSet, ops::Range};
 
@@ -122,6 +122,7 @@ impl Gap {
 
     pub(super) fn verdict(&self) -> Verdict {
         match () {
+            () if self.thawed.is_none() && mutant::active("overlook_cut") => Verdict::Serve,
             () if self.is_lost() => Verdict::Revoke,
             () if self.is_long() && !self.is_over() => Verdict::Hold,
             () => Verdict::Serve,

@@ -164,6 +164,9 @@ impl LocalReplica {
                     .map(|(hash, version)| self.store.would_have_evicted(call.vnode, *hash, version))
                     .collect(),
             ),
+            Request::LacksEvicted(_) if crate::mutant::active("list_by_volatile_flag") => {
+                Reply::LacksEvicted(self.store.stats().evictions > 0)
+            }
             Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),
             Request::KeepDoubt(call) => {
                 self.keep_doubt(call.doubt.clone());

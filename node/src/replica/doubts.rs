@@ -106,6 +106,9 @@ impl Doubts {
 impl LocalReplica {
     /// Keeps a doubt for its owner. If that is this node, the store shows no value that it concerns from now on.
     pub(crate) fn keep_doubt(&self, mut doubt: Doubt) {
+        if doubt.keys.is_none() && crate::mutant::active("forget_without_doubt") {
+            return;
+        }
         let view = self.cluster.view();
         let Some(record) = view.record().filter(|it| it.index_of(&doubt.owner).is_some()) else { return };
         // What this node rebuilds, it gets from the owners that were heard.

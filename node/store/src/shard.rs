@@ -408,6 +408,7 @@ impl Shard {
         if !was_live
             && entry.value().is_none()
             && holders != Holders::One
+            && !shoal_membership::hooks::mutant::track_in_empty_store()
             && let Some(listener) = self.listening.listener()
         {
             listener.changed(place.hash, place.key);

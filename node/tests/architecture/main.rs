@@ -76,7 +76,7 @@ const NODE: &Edges = &[
     ("shoal_node::cores", &["limits", "mutant"]),
     ("shoal_node::diagnosis", &[]),
     ("shoal_node::doubts", &["limits", "replica"]),
-    ("shoal_node::failover", &["config", "cores", "limits", "replica"]),
+    ("shoal_node::failover", &["config", "cores", "limits", "mutant", "replica"]),
     (
         "shoal_node::frontend",
         &[

@@ -292,6 +292,8 @@ impl Draft<'_> {
         let evidence = self.evidence;
         let unsure =
             workspace.cells().filter(|(named, _)| evidence.may_be_elsewhere(evidence.place(&named.key)));
+        let unsure =
+            unsure.filter(|(_, cell)| !(cell.is_rewritten && mutant::active("create_over_sole_copy")));
         let unsure = Vec::from_iter(unsure.map(|(named, cell)| (named, cell.is_rewritten)));
         if unsure.is_empty() || program::is_query(program) {
             return true;

@@ -106,6 +106,16 @@ pub(crate) async fn serve_in(
     }
     let mut connection = Connection::new(&frontend, &present, session);
     connection.permit = permit;
+    if crate::mutant::active("thaw_drops_connections") {
+        let permit = connection.permit.clone();
+        let mut shutdown = Box::pin(shutdown);
+        let mut serving = Box::pin(serve_client(&mut socket, &mut connection, shutdown.as_mut()));
+        return std::future::poll_fn(|context| match permit.validity() {
+            Validity::Valid => serving.as_mut().poll(context).map_ok(drop),
+            _ => std::task::Poll::Ready(Ok(())),
+        })
+        .await;
+    }
     let ended = serve_client(&mut socket, &mut connection, pin!(shutdown)).await;
     if ended.is_err() {
         Box::pin(connection.finish()).await;

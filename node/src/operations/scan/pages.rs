@@ -6,7 +6,7 @@
 
 use super::Scanner;
 use crate::{
-    limits,
+    limits, mutant,
     operations::{
         Slots,
         cursor::{Cursor, Within, starts},
@@ -92,7 +92,7 @@ impl Scanner {
                 }
                 page.may_lack_keys &= heard.len() < view.owners(vnode).len();
             }
-            if page.may_lack_keys {
+            if page.may_lack_keys && !mutant::active("list_without_doubt") {
                 self.go_on_without_others(view, listed, vnode, &heard, &mut page).await?;
             }
             if heard.len() > 1 || page.may_lack_keys {
