@@ -81,10 +81,9 @@ mod imp {
         let Some((from, to)) = ends else { return Box::new(socket) };
         let (near, relayed) = duplex(SOCKET_BYTES);
         let ((requests, to_near), (replies, to_far)) = (split(relayed), split(socket));
-        tokio::spawn(futures::future::try_join(
-            carry(requests, to_far, from, to),
-            carry(replies, to_near, to, from),
-        ));
+        // The simulator ignores a shutdown, so the far end learns of a close only when the whole socket is dropped.
+        let (out, back) = (carry(requests, to_far, from, to), carry(replies, to_near, to, from));
+        tokio::spawn(async { drop(futures::future::select(Box::pin(out), Box::pin(back)).await) });
         Box::new(near)
     }
 
