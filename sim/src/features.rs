@@ -9,7 +9,7 @@ use crate::{
 };
 use std::{fmt, ops::Range, str::FromStr};
 
-/// What the clients of a run do.
+/// Which clusters, clients and faults a run draws from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Workload {
@@ -32,10 +32,12 @@ pub enum Workload {
     Fleet,
     /// [Trouble with members](crate::churn), their disks and their gossip.
     Churn,
+    /// Any of their clients, on any cluster, under any faults.
+    Mixed,
 }
 
 /// Each workload with its name and its numbers. The last that holds a number counts.
-const WORKLOADS: [(Workload, &str, Range<u64>); 9] = [
+const WORKLOADS: [(Workload, &str, Range<u64>); 10] = [
     (Workload::Plain, "plain", 0..FIRST_ATOMIC_SEED),
     (Workload::Hot, "hot", HOT_SEEDS),
     (Workload::Atomic, "atomic", FIRST_ATOMIC_SEED..u64::MAX),
@@ -45,7 +47,10 @@ const WORKLOADS: [(Workload, &str, Range<u64>); 9] = [
     (Workload::Full, "full", FULL_SEEDS),
     (Workload::Fleet, "fleet", FLEET_SEEDS),
     (Workload::Churn, "churn", 60_000_000..70_000_000),
+    (Workload::Mixed, "mixed", 70_000_000..80_000_000),
 ];
+/// The numbers with flash of each workload that has no room for them among its own.
+const FLASH_RUNS: u64 = 1_000_000;
 
 /// What a run has, whatever its seed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,6 +75,15 @@ impl Workload {
         WORKLOADS[self as usize].2.start + seed
     }
 
+    fn runs_with_flash(self) -> Range<u64> {
+        match self {
+            Self::Plain | Self::Atomic | Self::Transfers => {
+                self.run(flash::SEEDS.start)..self.run(flash::SEEDS.end)
+            }
+            _ => (80 + self as u64) * FLASH_RUNS..(81 + self as u64) * FLASH_RUNS,
+        }
+    }
+
     /// Whether its runs are long, and have no atomic operations.
     pub(crate) fn is_plain(self) -> bool {
         matches!(self, Self::Plain | Self::Hot)
@@ -80,23 +94,21 @@ impl Features {
     /// The features and the seed of the run with this number.
     #[must_use]
     pub fn of(number: u64) -> (Self, u64) {
+        if let Some((workload, ..)) = WORKLOADS.iter().find(|(it, ..)| it.runs_with_flash().contains(&number))
+        {
+            return (workload.with_flash(true), number - workload.runs_with_flash().start);
+        }
         let found = WORKLOADS.iter().rfind(|(.., numbers)| numbers.contains(&number));
         let workload = found.map_or(Workload::Atomic, |(workload, ..)| *workload);
-        let seed = number - workload.run(0);
-        let flash = matches!(workload, Workload::Plain | Workload::Atomic | Workload::Transfers)
-            && flash::SEEDS.contains(&seed);
-        (Self { workload, flash }, if flash { seed - flash::FIRST_SEED } else { seed })
+        (workload.with_flash(false), number - workload.run(0))
     }
 
     /// The number of the run with these features and this seed.
     ///
     /// # Errors
-    /// When the workload has no flash, or not so many seeds.
+    /// When the workload has not so many seeds.
     pub fn run(self, seed: u64) -> Result<u64, String> {
-        let first = self.workload.run(if self.flash { flash::FIRST_SEED } else { 0 });
-        if Self::of(first).0 != self {
-            return Err("--flash needs the workload plain, atomic or transfers".into());
-        }
+        let first = if self.flash { self.workload.runs_with_flash().start } else { self.workload.run(0) };
         let number = first.checked_add(seed).filter(|number| Self::of(*number) == (self, seed));
         number.ok_or_else(|| format!("the seed {seed} is too large: take one below 900000"))
     }
@@ -133,14 +145,14 @@ mod tests {
     fn a_number_tells_its_features_and_its_seed() {
         for (workload, name, _) in WORKLOADS {
             assert_eq!((name.parse(), workload.to_string()), (Ok(workload), name.into()));
-            for seed in [0, 17, 899_999] {
-                let features = workload.with_flash(false);
+            for (seed, flash) in [(0, false), (0, true), (899_999, false), (899_999, true)] {
+                let features = workload.with_flash(flash);
                 assert_eq!(Features::of(features.run(seed).unwrap()), (features, seed));
             }
         }
         assert_eq!(label(Workload::Atomic.with_flash(true).run(3).unwrap()), "3 --workload atomic --flash");
         assert_eq!([17, 10_000_001, 5_000_040].map(label), ["17", "1 --workload atomic", "0 --flash"]);
-        assert!(Workload::Full.with_flash(true).run(1).is_err());
+
         assert!(Workload::Hot.with_flash(false).run(1_000_000).is_err());
     }
 }

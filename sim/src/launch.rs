@@ -1,17 +1,66 @@
-//! Chooses the workload of a seed or a script.
+//! The ways to make a run. Each only chooses a [`Plan`].
 
 use crate::{
-    churn,
-    driver::Ended,
+    driver::{self, Ended, Outcome},
     ending,
     features::Workload,
-    full,
     options::Options,
-    queues, regions, run,
+    plan::Plan,
+    regions,
+    run::Phases,
     scenario::Scenario,
-    scripts::{self, Script},
+    scripts::{Script, atomic, leases},
 };
-use std::{path::Path, process::ExitCode};
+use std::{path::Path, process::ExitCode, time::Duration};
+
+/// One of Shoal's own runs that is not done by then hangs.
+const TIME_LIMIT: Duration = Duration::from_secs(900);
+
+pub(crate) fn drive(plan: Plan, prepare: impl FnOnce()) -> Ended {
+    driver::run(TIME_LIMIT, plan.options.clone(), prepare, async |journal| {
+        Phases::boot(plan, journal, Default::default()).play().await
+    })
+}
+
+/// Makes the run that `scenario` describes, after `prepare` has set up what else the process needs.
+///
+/// A process runs one seed: libraries keep process-wide state that would leak into the next run. And nothing may come
+/// before the runtime is made, which seeds std's hash maps (and through them tokio's own generator, which decides in
+/// which order a watch channel wakes its receivers): a hash map made earlier would take its seed from the machine.
+#[must_use]
+pub fn run_scenario(scenario: &Scenario, prepare: impl FnOnce()) -> Outcome {
+    drive(Plan::of_scenario(scenario.clone()), prepare).outcome
+}
+
+/// As [`run_scenario`], with atomic operations in the place of plain calls. `moves` are made beside the scenario's faults.
+#[must_use]
+pub fn run_atomic(scenario: &Scenario, moves: Vec<atomic::Move>, prepare: impl FnOnce()) -> Outcome {
+    drive(Plan::of_scenario(scenario.clone()).with_moves(moves), prepare).outcome
+}
+
+/// As [`run_scenario`], with processes that load rows from a source.
+#[must_use]
+pub fn run_loaders(scenario: &Scenario, moves: Vec<leases::Move>, prepare: impl FnOnce()) -> Outcome {
+    drive(Plan::of_scenario(scenario.clone()).with_loaders(moves), prepare).outcome
+}
+
+/// Makes the run of full nodes with the seed of `drawn`. See [`run_scenario`] for `prepare`.
+#[must_use]
+pub fn run_full(drawn: Options, prepare: impl FnOnce()) -> Outcome {
+    let workload = if drawn.workload() == Workload::Fleet { Workload::Fleet } else { Workload::Full };
+    drive(Plan::draw(workload, drawn), prepare).outcome
+}
+
+/// Makes the run of `plan` with the seed of `drawn`. See [`run_scenario`] for `prepare`.
+#[must_use]
+pub fn run_regions(plan: regions::Plan, drawn: Options, prepare: impl FnOnce()) -> Outcome {
+    drive(Plan::of_regions(plan, drawn), prepare).outcome
+}
+
+/// Makes the run of queues with the seed of `drawn`, and tells of it. See [`run_scenario`] for what must not come before.
+pub fn run_queues(drawn: &Options, page: Option<&Path>, replay: &str) -> ExitCode {
+    ending::tell_all(&drive(Plan::draw(Workload::Queues, drawn.clone()), || ()), page, replay)
+}
 
 /// Runs `script` with the seed of `drawn`, or else the workload of that seed, and tells of the run.
 #[doc(hidden)]
@@ -23,33 +72,11 @@ pub fn run_and_tell(
     replay: &str,
     prepare: fn(),
 ) -> ExitCode {
-    let mut ended = match script {
-        Some(script) => scripted(script, drawn.seed, prepare),
-        None => match drawn.workload() {
-            Workload::Plain | Workload::Hot => run::drive(Scenario::drawn(drawn), None, None, prepare),
-            Workload::Atomic | Workload::Transfers => {
-                run::drive(Scenario::drawn(drawn), Some(Vec::new()), None, prepare)
-            }
-            Workload::Queues => queues::drive(&drawn),
-            Workload::Full | Workload::Fleet => full::drive(full::plan::Plan::draw(drawn), prepare),
-            Workload::Churn => churn::drive(drawn, prepare),
-            Workload::Regions => regions::drive(regions::Plan::draw(drawn.seed), drawn, prepare),
-        },
+    let plan = match script {
+        Some(script) => Plan::of_script(script, drawn.seed),
+        None => Plan::of(drawn),
     };
+    let mut ended = drive(plan, prepare);
     ended.outcome.report.mutant = mutant;
     ending::tell_all(&ended, page, replay)
-}
-
-fn scripted(script: &Script, seed: u64, prepare: fn()) -> Ended {
-    let scenario = script.scenario(seed);
-    if let Some(ended) = queues::drive_script(script, &scenario.options) {
-        ended
-    } else if let Some(plan) = full::plan::Plan::of_script(script, seed) {
-        full::drive(plan, prepare)
-    } else if let Some(plan) = scripts::regions::plan(script) {
-        regions::drive(plan, scenario.options, prepare)
-    } else {
-        let loads = scripts::leases::moves(script, &scenario.options);
-        run::drive(scenario, scripts::atomic::moves(script), loads, prepare)
-    }
 }

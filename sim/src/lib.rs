@@ -3,26 +3,21 @@
 //! To test your own application, begin at [`Simulation`]. The rest of this page is about Shoal's own runs.
 //!
 //! ```text
-//! seed -> options -> cluster + workload + nemesis -> history, snapshots -> invariants -> report
+//! seed -> plan: cluster + loads + faults -> history, snapshots -> judges -> report
 //! ```
 //!
 //! One seed is one process built with `--cfg madsim`: it boots real nodes on a simulated network, lets clients work
 //! while faults bite, heals everything, and checks what was promised against what was seen. The same seed gives the
 //! same run, byte for byte.
 //!
-//! - [`features`] are chosen by flags, and [`options`] draws every other parameter from the seed; [`fault`] is the vocabulary of what can go wrong.
-//! - `driver` makes every run, and `launch` chooses its workload. A workload writes its calls and faults into the `journal`, and asks
-//!   `steps` before each, so that every run has a timeline and can be shrunk.
-//! - `cluster` and `session` are the joints with the product: real nodes, the real client. The
-//!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
-//! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
-//!   [`transfers`] has the calls on several keys.
-//! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs and rare situations.
-//! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` has the phases of those workloads.
-//! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
-//! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
-//! - [`churn`] troubles the membership of a cluster, and judges its progress and the honesty of its checks.
-//! - [`queues`] is an application like any other, with consumer groups, blocked clients and subscribers.
+//! - [`features`] are chosen by flags. From them and the seed, [`options`] and `plan` draw all else. A [`scenario`] fixes by hand what
+//!   seeds leave to chance; [`scripts`] do so for deliberate bugs and rare situations.
+//! - `driver` gives a run its simulator, `run` has its phases, and `world` is what they share.
+//! - `cluster` and [`session`] are the joints with the product: real nodes, the real client.
+//! - `workload` has the loads. [`calls`], [`atomic`], [`transfers`] and [`regions`] draw what some of them ask for.
+//! - `nemesis` injects each [`fault`], and `episodes` plays the faults that depend on how the cluster reacts.
+//! - All of them write into the `journal`, and ask `steps` before each call and fault, so every run has a [`timeline`] and can be shrunk.
+//! - `judges` read the history. Those that compare versions are the [`invariants`], whose [`evidence`] is public.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
 //!
@@ -72,12 +67,12 @@
 //!
 //! # Extending it
 //!
-//! - **A fault**: see `sim/src/fault/mod.rs`.
-//! - **An invariant**: see `sim/src/invariants/mod.rs`.
+//! - **A trait of clusters, a load, a fault or a judge**: see `docs/internals/TESTING.md`.
 //! - **A situation**: `sometimes("name")` where it occurs, and the name in `SITUATIONS`. If few seeds meet it, add a script that
 //!   does with every seed, and name both in `SCRIPTED` of `sim/tests/simulation.rs`.
 //! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, the name in `LATER` of `sim/src/runner/mutants.rs`,
-//!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without.
+//!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without. If drawn runs are
+//!   to catch it instead, say in `may_catch` there which of them can.
 //! - **A regression**: a property test if possible. Otherwise pin the seed in `sim/tests/simulation.rs` with the reason, while
 //!   it still meets the situation.
 //!
@@ -109,6 +104,8 @@ pub mod timeline;
 pub mod transfers;
 
 mod application;
+mod judges;
+mod plan;
 mod steps;
 
 pub use application::{SimCluster, SimHost, Simulation};
@@ -122,6 +119,8 @@ mod disk;
 mod driver;
 #[cfg(madsim)]
 pub mod ending;
+#[cfg(madsim)]
+mod episodes;
 #[cfg(madsim)]
 mod journal;
 #[cfg(madsim)]
@@ -137,13 +136,14 @@ mod watch;
 #[cfg(madsim)]
 mod workload;
 #[cfg(madsim)]
+mod world;
+#[cfg(madsim)]
 #[doc(hidden)]
 pub use application::redis::SimRedis;
 #[cfg(madsim)]
 pub use {
     driver::Outcome,
-    launch::run_and_tell,
-    run::{run_atomic, run_loaders, run_scenario},
+    launch::{run_and_tell, run_atomic, run_loaders, run_scenario},
 };
 
 #[cfg(not(madsim))]

@@ -8,11 +8,12 @@ use crate::{
     fault::{Fault, FaultKind, Scene, Step},
     history::SimTime,
     options::Options,
-    workload::World,
+    plan::{Load, pick},
+    world::World,
 };
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::hooks;
-use std::{iter, mem, time::Duration};
+use std::{iter, mem, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// How long nodes may take to become ready again before no further fault is added.
@@ -24,37 +25,76 @@ const SPIKE_MAX: Duration = Duration::from_secs(5);
 /// How often a fault is drawn in the hope that it hits an owner.
 const REDRAWS: usize = 8;
 
+/// No fault waits longer for a window to end. The default ones outlast a run.
+const LONGEST_WINDOW: Duration = Duration::from_secs(12);
+
 /// One source of faults.
-pub(crate) struct Nemesis {
-    /// What it may inject.
-    pub(crate) kinds: Vec<FaultKind>,
-    /// The run, its victims, and where faults are written down.
-    pub(crate) world: World,
+struct Nemesis {
+    world: Arc<World>,
     /// What takes the steps.
-    pub(crate) cluster: SimCluster,
+    cluster: SimCluster,
     /// Turns true when it must stop.
-    pub(crate) stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
+}
+
+/// Begins the scripted faults, or the drawn ones. Those strike in several lanes at once.
+pub(crate) fn start(cluster: &SimCluster) {
+    let world @ World { plan, .. } = &*cluster.0.world;
+    let nemesis = || Nemesis {
+        world: cluster.0.world.clone(),
+        cluster: cluster.clone(),
+        stop: cluster.0.stop.subscribe(),
+    };
+    let (weather, others): (Vec<FaultKind>, Vec<_>) =
+        world.options.faults.iter().partition(|it| it.is_weather());
+    let (members, trouble) = others.into_iter().partition(|kind| kind.is_change());
+    let drawn = [("weather", weather), ("trouble", trouble), ("members", members)];
+    let mut lanes = match plan.script.faults.clone() {
+        Some(script) => vec![tokio::spawn(nemesis().follow(script))],
+        None => drawn.map(|(lane, kinds)| tokio::spawn(nemesis().run(lane, kinds))).into(),
+    };
+    if plan.has(Load::Atomic) || plan.has(Load::Transfers) {
+        lanes.push(tokio::spawn(nemesis().play(plan.script.atomic.clone())));
+        lanes.extend((!world.options.faults.is_empty()).then(|| tokio::spawn(nemesis().disturb_rounds())));
+    }
+    *cluster.0.lanes.lock() = lanes;
 }
 
 impl Nemesis {
     /// Injects faults drawn from the stream named `lane` until told to stop.
-    pub(crate) async fn run(mut self, lane: &'static str) {
+    async fn run(mut self, lane: &'static str, kinds: Vec<FaultKind>) {
+        let world = self.world.clone();
         let mut rng = self.world.options.stream(lane);
         // Most nodes own none of a few hot keys, and the run may end after two faults. So the first must hit an owner.
         let mut redraws = if self.world.options.is_hot() { REDRAWS } else { 0 };
-        while let Some(kind) = self.kinds.choose(&mut rng).copied() {
+        while let Some(kind) = kinds.choose(&mut rng).copied() {
             self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
+            let _beside_others = world.stage.read().await;
             if self.is_done(lane) {
                 return;
             }
             // Where all calls on some keys are to take effect in one order, the first key is one of them.
-            let key = match (kind, rng.random_range(0..self.world.options.keys)) {
-                (FaultKind::WritersApart, _) => KeyId(0),
-                (_, key) => KeyId(key),
+            let key = match (kind, pick(&mut rng, &world.plan.shared_keys())) {
+                (FaultKind::WritersApart, _) => KeyId(world.plan.first_register()),
+                (_, key) => key,
             };
-            let nodes = self.world.cluster.nodes_around(key, &mut rng);
-            let Options { weather: calm, hint_window, rebuild_patience: patience, .. } = *self.world.options;
-            let scene = Scene { calm, hint_window, patience };
+            let mut nodes = world.cluster.nodes_around(key, &mut rng);
+            if kind.is_of_members() && kind != FaultKind::LongSplit {
+                // A gateway is to stay one, and a node with `--join` would undo the order to leave.
+                nodes.retain(|node| {
+                    !world.cluster.gateways.contains(node) && !world.cluster.tenant(*node).joins
+                });
+                if nodes.len() <= world.options.replicas {
+                    self.admits(lane).await;
+                    continue;
+                }
+            }
+            let Options { weather: calm, hint_window, rebuild_patience: patience, .. } = self.world.options;
+            let scene = Scene {
+                calm,
+                hint_window: hint_window.min(LONGEST_WINDOW),
+                patience: patience.min(LONGEST_WINDOW),
+            };
             let owners = self.world.cluster.owners().remove(&key).unwrap_or_default();
             let mut drawn = iter::repeat_with(|| Fault::draw(kind, &mut rng, nodes.clone(), &scene));
             let aimed = drawn
@@ -65,7 +105,14 @@ impl Nemesis {
             if !self.admits(lane).await {
                 continue;
             }
+            // Without room for the keys that the policy spares, no change of members and no rebuild ends.
+            let helped = world.clone();
+            let help = tokio::spawn(async move {
+                tokio::time::sleep(LONGEST_WINDOW).await;
+                helped.add_memory(helped.cluster.nodes());
+            });
             self.inject(fault, key).await;
+            help.abort();
             // Memory may be lost on one node at a time only.
             if !kind.is_weather() && !kind.is_change() && !self.await_ready(RECOVERY).await {
                 return;
@@ -74,7 +121,7 @@ impl Nemesis {
     }
 
     /// Injects these faults, one after the other.
-    pub(crate) async fn follow(mut self, script: Vec<Fault>) {
+    async fn follow(mut self, script: Vec<Fault>) {
         for fault in script {
             if *self.stop.borrow() {
                 return;
@@ -88,6 +135,9 @@ impl Nemesis {
         let incident = self.world.journal.begin_incident(fault.kind, fault.nodes.clone());
         self.world.journal.trace(&format!("{fault:?}"));
         tracing::info!(kind = %fault.kind, nodes = ?fault.nodes, "fault");
+        if fault.kind.takes_nodes_out() || fault.kind.is_change() {
+            self.world.note_absence(&fault.nodes);
+        }
         let mut ready = true;
         let mut spared = Vec::new();
         for step in fault.steps {

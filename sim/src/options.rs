@@ -233,6 +233,9 @@ impl Options {
     #[must_use]
     pub fn draw(seed: u64, profile: Profile) -> Self {
         let mut options = Self::draw_ordinary(seed, profile);
+        if options.workload() == Workload::Mixed {
+            return options.shared();
+        }
         if !options.workload().is_plain() {
             options.contend();
         }
@@ -316,6 +319,40 @@ impl Options {
                 _ => draw_kinds(&mut rng).into_iter().chain(draw_changes(seed, nodes > replicas)).collect(),
             },
             fault_gap: Duration::from_millis(rng.random_range(300..=3_000)),
+        }
+    }
+
+    /// Few clients and keys, because each load of the run gets so many. A load of its own makes the flushes.
+    fn shared(mut self) -> Self {
+        let mut rng = self.stream("shared");
+        self.faults = FaultKind::ALL.into_iter().filter(|_| rng.random_ratio(1, 4)).collect();
+        (self.clients, self.keys, self.vnodes, self.mix.flushes) = (3, rng.random_range(2..=6), 8, 0);
+        Self {
+            operations: self.operations / 4,
+            think: Duration::from_millis(250),
+            fault_gap: self.fault_gap / 2,
+            ..self
+        }
+    }
+
+    /// Whether the drawn run of this seed changes no timeout or threshold. Four of any seven seeds in a row do not.
+    pub(crate) fn draws_defaults(&self) -> bool {
+        (self.seed % 7).is_multiple_of(2)
+    }
+
+    /// With the timeouts and thresholds of `shoal serve`.
+    pub(crate) fn with_defaults(self) -> Self {
+        Self {
+            request_timeout: Duration::from_secs(1),
+            read_patience: Duration::from_millis(50),
+            sampled_reads: 251,
+            gossip_interval: Duration::from_millis(500),
+            rebuild_patience: Duration::from_secs(60),
+            settle_step: Duration::from_secs(10),
+            rounds_alone: false,
+            hint_window: Duration::from_secs(600),
+            forget_after: Duration::from_secs(3_600),
+            ..self
         }
     }
 

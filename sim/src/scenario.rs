@@ -55,7 +55,7 @@ pub use crate::runner::scenario_main as main;
 #[cfg(madsim)]
 mod simulated {
     use super::Scenario;
-    use crate::{ending, run};
+    use crate::{ending, launch, plan::Plan};
     use std::{env, path::PathBuf, process::ExitCode};
 
     /// The whole `main` of an example: built plainly it builds itself for the simulator, and has that make the runs whose
@@ -64,7 +64,7 @@ mod simulated {
         let mut words = env::args().skip(1);
         let seed = words.next().and_then(|seed| seed.parse().ok()).unwrap_or(1);
         let page = words.next().map(PathBuf::from);
-        let ended = run::drive(draw(seed), None, None, || ());
+        let ended = launch::drive(Plan::of_scenario(draw(seed)), || ());
         ending::tell_all(&ended, page.as_deref(), "the scenario again with this seed")
     }
 }

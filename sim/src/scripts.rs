@@ -238,8 +238,9 @@ pub const SCRIPTS: &[Script] = &[
         catches: &["flush_unadopted"],
         cluster: |options| Options { request_timeout: Duration::from_secs(3), ..calm(options) },
         steps: || {
-            let flushed = [slow(1, 200), slow(2, 200), flush(0), prompt(1), prompt(2)].concat();
-            vec![write(0), told_nothing(&[1, 2], [flushed, unheard_by(&[0], read(1))].concat())]
+            let flushed = [slow(1, 100), slow(2, 100), flush(0), prompt(1), prompt(2)].concat();
+            // A failure detector without a history would take the silence of gossip for a death.
+            vec![write(0), ms(3_000), told_nothing(&[1, 2], [flushed, unheard_by(&[0], read(1))].concat())]
         },
     },
     // Majorities choose records, and old and new owners share writes.
@@ -399,6 +400,7 @@ pub fn all() -> impl Iterator<Item = &'static Script> {
         .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
         .chain(hot::SCRIPTS)
         .chain(flash::SCRIPTS)
+        .chain(situations::EPISODES.iter().map(|(script, _)| script))
         .chain(situations::SCRIPTS)
 }
 
@@ -424,6 +426,11 @@ impl Script {
         let judges = Vec::from_iter(options.is_hot().then_some(copies::check_script as Invariant));
         Scenario { script: Some(script), judges, ..Scenario::drawn(options) }
     }
+}
+
+/// A script whose steps are listed beside it.
+const fn script(name: &'static str, catches: &'static [&'static str]) -> Script {
+    Script { name, catches, cluster: calm, steps: Vec::new }
 }
 
 /// How long a restarted node is given to rebuild.

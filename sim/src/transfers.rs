@@ -109,6 +109,12 @@ impl Habits {
         }
     }
 
+    /// For a run whose other clients may need their keys, and most of a small memory.
+    #[cfg(madsim)]
+    pub(crate) fn beside_others(self) -> Self {
+        Self { loss: self.loss.filter(|call| matches!(call, Call::Delete(_))), ..self }
+    }
+
     /// The next call of a client.
     pub fn draw(self, rng: &mut StdRng) -> Call {
         let account = rng.random_range(0..ACCOUNTS);

@@ -7,7 +7,7 @@ use crate::{
     journal::Journal,
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, mem, slice, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// Time between two looks.
@@ -23,21 +23,19 @@ struct Sightings {
     changes: Vec<Change>,
     peaks: BTreeMap<usize, Peak>,
     record: Option<RecordNumber>,
+    looks: u64,
     tenures: Vec<Tenure>,
 }
 
 impl Watch {
     /// Looks until the run ends, at all that the invariants need.
     pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) {
-        Self::repeat(journal, move |seen, now| {
-            seen.note_health(slice::from_ref(&cluster), now);
-            seen.note_contents(&cluster, now);
+        madsim::task::spawn(async move {
+            loop {
+                journal.watch.0.lock().look(&cluster, journal.now());
+                sleep(LOOK).await;
+            }
         });
-    }
-
-    /// Looks only at the health of the nodes, for the timeline. They are numbered through all `clusters`.
-    pub(crate) fn health(clusters: Vec<Arc<Cluster>>, journal: Arc<Journal>) {
-        Self::repeat(journal, move |seen, now| seen.note_health(&clusters, now));
     }
 
     /// Hands out what was seen.
@@ -45,39 +43,29 @@ impl Watch {
         let seen = mem::take(&mut *self.0.lock());
         (seen.changes, seen.peaks, seen.tenures)
     }
-
-    fn repeat(journal: Arc<Journal>, look: impl Fn(&mut Sightings, SimTime) + Send + 'static) {
-        madsim::task::spawn(async move {
-            loop {
-                look(&mut journal.watch.0.lock(), journal.now());
-                sleep(LOOK).await;
-            }
-        });
-    }
 }
 
 impl Sightings {
-    fn note_health(&mut self, clusters: &[Arc<Cluster>], at: SimTime) {
-        let nodes = clusters.iter().flat_map(|cluster| (0..cluster.size()).map(|node| cluster.health(node)));
-        for (node, health) in nodes.enumerate() {
+    fn look(&mut self, cluster: &Cluster, now: SimTime) {
+        for (node, health) in (0..cluster.size()).map(|node| (node, cluster.health(node))) {
             if self.health.insert(node, health) != Some(health) {
-                self.changes.push(Change { at, node, to: health });
+                self.changes.push(Change { at: now, node, to: health });
             }
         }
-    }
-
-    fn note_contents(&mut self, cluster: &Cluster, now: SimTime) {
         if let Some((record, owners)) = cluster.owners_unless(self.record) {
             self.record = Some(record);
             self.tenures.push(Tenure { from: now, owners });
         }
-        for node in 0..cluster.size() {
+        // Statistics are dear.
+        self.looks += 1;
+        for node in (0..cluster.size()).filter(|_| self.looks % 4 == 1) {
             let Some(held) = cluster.held(node) else { continue };
             let peak = self.peaks.entry(node).or_default();
             *peak = Peak {
                 bytes: peak.bytes.max(held.bytes),
                 hint_bytes: peak.hint_bytes.max(held.hint_bytes),
-                ..held
+                max_bytes: peak.max_bytes.max(held.max_bytes),
+                max_hint_bytes: peak.max_hint_bytes.max(held.max_hint_bytes),
             };
         }
     }

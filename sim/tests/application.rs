@@ -78,6 +78,41 @@ fn faults_by_hand_take_effect_and_end() {
 }
 
 #[test]
+fn a_gateway_joins_and_a_member_leaves_over_thin_links() {
+    Simulation::with_nodes(3).gateways(1).bandwidth(10).run(async |cluster| {
+        let (key, options) = (Key::new("k")?, CallOptions::default());
+        let (client, began) =
+            (cluster.client_of(3).await.with_consistency(Consistency::Quorum), tokio::time::Instant::now());
+        client.set(key.clone(), Value::new(vec![0; 100_000])?, None, &options).await?;
+        assert!(began.elapsed() > Duration::from_millis(150), "two copies have passed a thin link at once");
+        assert!(!cluster.owners(&key).contains(&3));
+        assert!(cluster.join(3).await && cluster.leave(0).await);
+        assert!(cluster.owners(&key).contains(&3) && client.get(key, &options).await?.value.is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_full_cache_evicts_keys_that_nobody_reads() {
+    Simulation::with_nodes(3).full_cache().setting("eviction_policy", "lru").run(async |cluster| {
+        let (client, options, mut missed) = (cluster.client().await, CallOptions::default(), 0);
+        assert!(cluster.node(0).local().store.stats().evictions > 0);
+        for number in 0..30 {
+            client
+                .set(Key::new(format!("cold:{number}"))?, Value::new(vec![0; 10_000])?, None, &options)
+                .await?;
+        }
+        cluster.sleep(Duration::from_secs(60)).await;
+        for number in 0..30 {
+            missed +=
+                usize::from(client.get(Key::new(format!("cold:{number}"))?, &options).await?.value.is_none());
+        }
+        assert!(missed > 0);
+        Ok(())
+    });
+}
+
+#[test]
 fn the_judges_pass_drawn_faults() {
     Simulation::with_nodes(4).faults(FaultKind::ALL).judged().run(async |cluster| {
         cluster.client().await.increment(Key::new("visits")?, 1, None, &CallOptions::default()).await.ok();

@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    features::Workload::{self, Atomic, Churn, Fleet, Full, Hot, Plain, Queues, Regions, Transfers},
+    features::Workload::{self, Atomic, Churn, Fleet, Full, Hot, Mixed, Plain, Queues, Regions, Transfers},
     options::Profile,
     runner::{Batch, Plan, Simulation, build, cargo, try_scripts},
     scripts,
@@ -12,7 +12,7 @@ use std::{env, fs, ops::Range};
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations amid drawn faults when they were last looked for, by `cargo sim run --seeds 1..500`.
-const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
+const RARE: &[u64] = &[48, 64, 68, 78, Queues.run(35)];
 /// Seeds in which messages waited for a link that had closed, or behind a batch that a silent stream had swallowed.
 const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
 /// Runs with atomic operations, which are a quarter as long.
@@ -27,6 +27,7 @@ const FULL_RUNS: u64 = 24;
 const FLEET_RUNS: u64 = 6;
 const CHURN_RUNS: u64 = 20;
 const QUEUE_RUNS: u64 = 6;
+const MIXED_RUNS: u64 = 24;
 /// The situations that few seeds meet, each with a script that meets it whatever its seed. Any change to the node shifts what a
 /// drawn seed meets.
 const SCRIPTED: &[(&str, &str)] = &[
@@ -69,6 +70,7 @@ fn clusters_keep_their_promises_under_faults() {
         (Full, 0..FULL_RUNS),
         (Fleet, 1..1 + FLEET_RUNS),
         (Churn, 1..1 + CHURN_RUNS),
+        (Mixed, 1..1 + MIXED_RUNS),
     ] {
         batch.merge(plan.run_these(runs(workload, seeds), &simulation, || {}));
     }
@@ -88,8 +90,10 @@ fn clusters_keep_their_promises_under_faults() {
         assert_every_situation_is_met(&simulation, &batch);
     }
     assert!(batch.totals().superseded.part > 0, "no writer was told of a larger version");
-    for report in
-        batch.reports.iter().filter(|it| ![Full, Fleet, Churn, Queues].contains(&it.options.workload()))
+    for report in batch
+        .reports
+        .iter()
+        .filter(|it| ![Full, Fleet, Churn, Queues, Mixed].contains(&it.options.workload()))
     {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");

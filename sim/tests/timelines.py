@@ -26,9 +26,10 @@ BUGS = {
     "transfers": ("decide_alone", 3),
     "queues": ("deliver_repeated_batch", 4),
     "regions": ("copy_with_new_tag", 1),
-    "full": ("missing_key_leaves_no_tombstone", 82),
-    "fleet": ("minority_outlives_its_lease", 5),
-    "churn": ("cut_off_unasked", 10),
+    "full": ("missing_key_leaves_no_tombstone", 1),
+    "fleet": ("minority_outlives_its_lease", 9),
+    "churn": ("cut_off_unasked", 27),
+    "mixed": ("read_from_one", 1),
 }
 # Any change to the node shifts the course of a seed, and a failure that hangs on rare timing shrinks badly. So one of so many has to.
 FAILURES = 5

@@ -75,15 +75,14 @@ impl SimCluster {
     #[doc(hidden)]
     #[cfg(madsim)]
     pub fn set_memory(&self, node: usize, bytes: u64) {
-        self.0.world.cluster.set_memory(node, bytes);
+        self.0.world.cluster.tenant(node).config.max_memory = bytes;
     }
 
     /// Gives a node a link with a bandwidth, and has it open its streams anew.
     #[doc(hidden)]
     #[cfg(madsim)]
     pub async fn set_wire(&self, node: usize, wire: shoal_membership::hooks::Wire) {
-        let cluster = &self.0.world.cluster;
-        shoal_membership::hooks::set_wire(cluster.name(node), &cluster.client_address(node), wire);
+        self.0.world.cluster.set_wire(node, wire);
         self.apply(Step::BreakStreams(node)).await;
     }
 
@@ -92,12 +91,23 @@ impl SimCluster {
     #[cfg(madsim)]
     #[must_use]
     pub fn node(&self, node: usize) -> Arc<shoal_node::RunningNode> {
-        self.0.world.cluster.machine(node).1.expect("the node runs")
+        self.0.world.cluster.node(node).expect("the node runs")
     }
 
     /// Starts a node that was killed or stopped. It is not ready at once.
     pub async fn start(&self, node: usize) {
         self.0.end(FaultKind::Restart, Some(node)).await;
+    }
+
+    /// Makes a [gateway](super::Simulation::gateways) a member, and waits until it has its keys. Returns false after a minute without that.
+    pub async fn join(&self, node: usize) -> bool {
+        self.0.change_members(node, Step::Join).await
+    }
+
+    /// Makes a member a gateway, and waits until the others have its keys. Returns false after a minute without that, as when too few
+    /// members would be left.
+    pub async fn leave(&self, node: usize) -> bool {
+        self.0.change_members(node, Step::Leave).await
     }
 
     /// Freezes a node. Its connections stay open, and get no answer.

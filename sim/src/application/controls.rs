@@ -5,13 +5,15 @@ use super::{
     hosts::Hosts,
 };
 use crate::{
-    cluster::set_weather,
+    cluster::{Order, set_weather, until},
     content::KeyId,
     fault::{FaultKind, Step, Weather},
     history::Action,
     journal::OpenIncident,
     nemesis::settled,
-    workload::{self, Callers, World},
+    plan::Load,
+    workload::{self, Callers},
+    world::World,
 };
 use futures::future::join_all;
 use madsim::task::JoinHandle;
@@ -38,7 +40,7 @@ pub(crate) const PERFECT: Weather =
 
 /// No lock is held across an await.
 pub(crate) struct Controls {
-    pub(crate) world: World,
+    pub(crate) world: Arc<World>,
     /// The clients of a script.
     pub(crate) callers: Callers,
     /// The tasks that inject faults, and what tells them to stop.
@@ -51,7 +53,7 @@ pub(crate) struct Controls {
 }
 
 impl Controls {
-    pub(crate) fn new(world: World, hosts: Arc<Hosts>) -> Self {
+    pub(crate) fn new(world: Arc<World>, hosts: Arc<Hosts>) -> Self {
         let (clients, stop) = (world.options.stream("application").into(), watch::Sender::new(false));
         Self {
             world,
@@ -123,11 +125,17 @@ impl Controls {
         }
     }
 
+    pub(super) async fn change_members(&self, node: usize, change: fn(usize) -> Step) -> bool {
+        self.checked(&[node]);
+        self.note(&format!("{:?}", change(node)));
+        self.take_on(KeyId(0), change(node)).await
+    }
+
     pub(super) async fn take(&self, step: Step) {
         self.take_on(KeyId(0), step).await;
     }
 
-    /// Takes a step of a fault that is about `key`. Returns false if the nodes are not ready after it, or one has lost its snapshot.
+    /// Takes a step of a fault that is about `key`. Returns false if a wait or a change has timed out, or a stop has left no snapshot.
     pub(crate) async fn take_on(&self, key: KeyId, step: Step) -> bool {
         let (world, cluster) = (&self.world, &self.world.cluster);
         match step {
@@ -140,12 +148,12 @@ impl Controls {
                     tracing::info!(%node, "crash point reached");
                 }
             }
-            Step::Leave(node) => cluster.change_members(None, Some(node)).await,
-            Step::BeginJoin(node) => cluster.begin_join(node, None).await,
-            Step::BeginReplace { node, old } => cluster.begin_join(node, Some(old)).await,
+            Step::Leave(node) => return cluster.change(0, Order::Remove(node)).await,
+            Step::Join(node) => return cluster.change(0, Order::Add(node, None)).await,
+            Step::Replace { node, old } => return cluster.change(0, Order::Add(node, Some(old))).await,
+            Step::BeginJoin(node) => _ = cluster.begin(Order::Add(node, None)).await,
+            Step::BeginReplace { node, old } => _ = cluster.begin(Order::Add(node, Some(old))).await,
             Step::Recover(node) => cluster.recover(node).await,
-            Step::Join(node) => cluster.change_members(Some(node), None).await,
-            Step::Replace { node, old } => cluster.change_members(Some(node), Some(old)).await,
             Step::Call { client, via, call } => {
                 self.callers.begin(world, client, via, call).await;
                 self.callers.answered(client).await;
@@ -203,7 +211,7 @@ impl Controls {
         if !cluster.await_ready(LIMIT).await {
             return Err(format!("nodes {:?} are not ready {LIMIT:?} after the heal", cluster.unready()));
         }
-        if !cluster.await_links(LIMIT).await {
+        if !until(LIMIT, || cluster.apart().is_empty()).await {
             return Err(format!("nodes {:?} lack streams to others {LIMIT:?} after that", cluster.apart()));
         }
         Ok(())
@@ -222,11 +230,20 @@ impl Controls {
     }
 
     fn burst(&self, calls: u16, first: KeyId) {
-        let (nodes, keys) = (self.size(), self.world.options.keys);
-        let calls = if self.world.hearsay.is_some() { calls.min(keys * ATOMIC_BURST) } else { calls };
+        let (nodes, keys) = (self.world.cluster.nodes(), self.world.plan.shared_keys());
+        let calls = usize::from(if self.world.plan.has(Load::Atomic) {
+            calls.min(keys.len() as u16 * ATOMIC_BURST)
+        } else {
+            calls
+        });
         for call in 0..calls {
             let action = if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read };
-            workload::press(&self.world, usize::from(call) % nodes, KeyId((first.0 + call) % keys), action);
+            workload::press(
+                &self.world,
+                nodes[call % nodes.len()],
+                keys[(usize::from(first.0) + call) % keys.len()],
+                action,
+            );
         }
     }
 

@@ -62,6 +62,10 @@ pub struct Simulation {
     seeds: RangeInclusive<u64>,
     faults: BTreeSet<FaultKind>,
     is_judged: bool,
+    #[cfg_attr(not(madsim), expect(dead_code, reason = "only the simulator fills a cache"))]
+    is_full: bool,
+    gateways: usize,
+    megabits: Option<u64>,
     time_limit: Duration,
     settings: Vec<(String, String)>,
 }
@@ -76,6 +80,9 @@ impl Simulation {
             seeds: 1..=10,
             faults,
             is_judged: false,
+            is_full: false,
+            gateways: 0,
+            megabits: None,
             time_limit,
             settings: Vec::new(),
         }
@@ -84,6 +91,22 @@ impl Simulation {
     /// With so many owners of each key.
     pub fn replicas(self, replicas: usize) -> Self {
         Self { replicas, ..self }
+    }
+
+    /// Adds so many gateways: nodes that serve clients and own no keys, until they [join](SimCluster::join). Their numbers follow those
+    /// of the members.
+    pub fn gateways(self, gateways: usize) -> Self {
+        Self { gateways, ..self }
+    }
+
+    /// Gives each node 1 MiB, which another client fills before the test and keeps full. So the test's keys may be evicted.
+    pub fn full_cache(self) -> Self {
+        Self { is_full: true, ..self }
+    }
+
+    /// Limits what each node sends to other nodes, and what it receives from them, to so many Mbit/s.
+    pub fn bandwidth(self, megabits: u64) -> Self {
+        Self { megabits: Some(megabits), ..self }
     }
 
     /// Starts every node with this setting, under its name in `shoal.toml`: `.setting("write_consistency", "QUORUM")`.
@@ -130,6 +153,8 @@ impl Simulation {
     pub fn run(self, test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static) {
         let Self { nodes, replicas, .. } = self;
         assert!((1..=MOST_NODES).contains(&nodes), "a cluster has 1 to {MOST_NODES} nodes, not {nodes}");
+        assert!(self.gateways <= MOST_NODES - nodes, "a cluster has at most {MOST_NODES} nodes and gateways");
+        assert!(self.megabits != Some(0), "a link needs some bandwidth");
         assert!((1..=nodes.min(9)).contains(&replicas), "{nodes} nodes cannot keep {replicas} copies");
         assert!(
             nodes >= 3 || (self.faults.is_empty() && !self.is_judged),

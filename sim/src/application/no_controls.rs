@@ -27,6 +27,10 @@ impl Controls {
         match *self {}
     }
 
+    pub(super) async fn change_members(&self, _: usize, _: fn(usize) -> Step) -> bool {
+        match *self {}
+    }
+
     pub(super) async fn take(&self, _: Step) {}
 
     pub(super) fn note(&self, _: &str) {}

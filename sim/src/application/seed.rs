@@ -7,20 +7,18 @@ use crate::{
     fault::FaultKind,
     invariants::Violation,
     journal::Journal,
-    options::{Mix, Options},
+    nemesis,
+    options::{AMPLE_MEMORY, Mix, Options},
+    plan::{Load, Plan},
     run::Phases,
-    scenario::Scenario,
     scripts::calm,
     skew::Skew,
     workload,
+    world::Phase,
 };
 use futures::future::join_all;
-use shoal_node::limits;
-use std::{
-    error::Error,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+
+use std::{error::Error, sync::Arc, time::Duration};
 
 /// The machine of the test. No client of Shoal's own has its number.
 const MACHINE: u16 = 65_000;
@@ -46,19 +44,13 @@ impl Simulation {
             ttl_min: Duration::from_millis(100),
             ttl_max: Duration::from_secs(10),
             think: Duration::from_millis(100),
-            request_timeout: Duration::from_secs(1),
-            read_patience: Duration::from_millis(50),
-            sampled_reads: 251,
-            gossip_interval: Duration::from_millis(500),
-            rebuild_patience: Duration::from_secs(60),
-            settle_step: Duration::from_secs(10),
-            hint_window: limits::HINT_WINDOW,
-            forget_after: limits::FORGET_AFTER,
+
             weather: PERFECT,
             skews,
             faults: self.faults.iter().copied().filter(is_possible).collect(),
             fault_gap: Duration::from_secs(1),
-            ..calm(drawn)
+            memory: if self.is_full { 1 << 20 } else { AMPLE_MEMORY },
+            ..calm(drawn).with_defaults()
         }
     }
 
@@ -70,7 +62,7 @@ impl Simulation {
     ) -> Ended {
         // The log outlives a panic of the test.
         let mut log = None;
-        driver::run_within(
+        driver::run(
             self.time_limit,
             options.clone(),
             || (),
@@ -90,15 +82,20 @@ impl Simulation {
         options: Options,
         test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static,
     ) -> Result<Verdict, Violation> {
-        let mut phases = Phases::boot(journal.clone(), Scenario::drawn(options), None);
-        self.configure(&phases.cluster)?;
+        let mut plan = Plan::new(options, &[Load::Registers]);
+        plan.loads.extend(self.is_full.then_some(Load::Cache));
+        (plan.shape.gateways, plan.shape.megabits) = (self.gateways, self.megabits);
+        let mut phases = Phases::boot(plan, journal.clone(), hosts.clone());
+        let (world, cluster) = (phases.world.clone(), phases.cluster.clone());
+        self.configure(&world.cluster)?;
         self.settings.iter().for_each(|(name, value)| journal.note(&format!("setting: {name} = {value}")));
-        if !phases.await_boot().await || phases.await_health().await.is_err() {
-            let why = phases.cluster.take_exit(0).map(|error| format!(": {error}")).unwrap_or_default();
+        if cluster.0.await_health().await.is_err() {
+            let why = world.cluster.take_exit(0).map(|error| format!(": {error}")).unwrap_or_default();
             return Err(Violation::new("boot", format!("the cluster has not formed{why}")));
         }
-        let cluster = phases.start_faults(hosts.clone());
-        let (controls, clients) = (cluster.0.clone(), workload::start(&cluster.0.world));
+        workload::prepare(&world).await;
+        nemesis::start(&cluster);
+        let mut loads = workload::start(&world);
         let test = async move || {
             hosts.enter_test();
             test(cluster).await.map_err(|error| match error.downcast::<Violation>() {
@@ -110,23 +107,21 @@ impl Simulation {
         if !self.is_judged {
             return Ok(Verdict { checked: 1, ..Verdict::default() });
         }
-        controls.world.budget.store(0, Ordering::Relaxed);
-        join_all(clients).await;
+        world.enter(Phase::Ending);
+        join_all(loads.budgeted.drain(..)).await;
         // The next phase tells if the nodes do not recover.
-        drop(controls.recover().await);
-        phases.judge().await;
-        Ok(phases.verdict_beside_test())
+        drop(phases.cluster.0.recover().await);
+        phases.heal_and_audit(loads).await;
+        Ok(phases.verdict(false, world.journal.steps.omitted_calls() > 0))
     }
 
     /// Gives the nodes their settings. They start at the next await.
     fn configure(&self, cluster: &Cluster) -> Result<(), Violation> {
         for node in 0..cluster.size() {
-            let mut installation = cluster.installation(node);
             for (name, value) in &self.settings {
-                settings::apply(&mut installation, name, value)
+                settings::apply(&mut cluster.tenant(node), name, value)
                     .map_err(|why| Violation::new("settings", format!("{name} = {value}: {why}")))?;
             }
-            cluster.install(node, installation);
         }
         Ok(())
     }

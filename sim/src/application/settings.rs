@@ -1,6 +1,6 @@
 //! Gives a simulated node the settings of a test, under the names that `shoal serve` has for them.
 
-use crate::cluster::Installation;
+use crate::cluster::Tenant;
 use humantime::parse_duration;
 use shoal_node::{
     runtime_config::{RuntimeConfig, SetError},
@@ -9,8 +9,8 @@ use shoal_node::{
 use std::error::Error;
 
 /// Changes one setting for every start of the node.
-pub(super) fn apply(node: &mut Installation, name: &str, value: &str) -> Result<(), Box<dyn Error>> {
-    let Installation { config, start, live, .. } = node;
+pub(super) fn apply(node: &mut Tenant, name: &str, value: &str) -> Result<(), Box<dyn Error>> {
+    let Tenant { config, start, live, .. } = node;
     match name {
         "eviction_policy" => {
             start.memory_policy = Some(MemoryPolicy::named(value).ok_or("there is no such policy")?)

@@ -7,21 +7,20 @@ mod panics;
 
 use crate::{
     evidence::Evidence,
-    invariants::{Violation, availability::Share},
+    invariants::Violation,
     journal::Journal,
+    judges::{Event, Fact},
     options::Options,
+    plan::Part,
     report::Report,
     steps::{Taken, exchange},
-    timeline::Entry,
+    timeline::{Entry, Fate},
     workload,
 };
-use futures::future::join;
+
 use madsim::runtime::Runtime;
 use shoal_membership::hooks;
-use std::{cell::Cell, mem, ops::ControlFlow, process, sync::Arc, time::Duration};
-
-/// One of Shoal's own runs that is not done by then hangs.
-const TIME_LIMIT: Duration = Duration::from_secs(600);
+use std::{mem, process, sync::Arc, time::Duration};
 
 /// A run that ended.
 pub struct Outcome {
@@ -44,39 +43,15 @@ pub(crate) struct Verdict {
     pub(crate) violations: Vec<Violation>,
     /// How many promises it has checked.
     pub(crate) checked: usize,
-    /// What its judges have read, if they read the history.
+    /// What its judges have read, if it has come so far.
     pub(crate) evidence: Option<Evidence>,
-    /// How many calls were answered, if the history does not have them.
-    pub(crate) answered: Option<Share>,
-    /// How many operations there were, if neither the history nor the timeline has them as calls.
-    pub(crate) operations: Option<u64>,
+    pub(crate) history: Vec<Fact>,
     /// The run proves nothing unless a call has met a fault.
     pub(crate) needs_faults: bool,
 }
 
-/// What shrinking may do with an item of a plan.
-pub(crate) enum Role {
-    /// It may leave out this call on this key.
-    Call(String),
-    /// It may leave out this fault.
-    Fault,
-    /// The rest of the plan was drawn for this fault, so the plan ends where it is left out.
-    Premise,
-    /// It stays: a wait, the end of a fault, or work that has steps of its own.
-    Fixed,
-}
-
-/// Runs one of Shoal's own workloads. See [`run_scenario`](crate::run_scenario) for `prepare`.
+/// Runs a workload that counts as hung after `time_limit`. See [`run_scenario`](crate::run_scenario) for `prepare`.
 pub(crate) fn run(
-    options: Options,
-    prepare: impl FnOnce(),
-    workload: impl AsyncFnOnce(Arc<Journal>) -> Verdict,
-) -> Ended {
-    run_within(TIME_LIMIT, options, prepare, workload)
-}
-
-/// Runs a workload that counts as hung after `time_limit`.
-pub(crate) fn run_within(
     time_limit: Duration,
     options: Options,
     prepare: impl FnOnce(),
@@ -109,53 +84,28 @@ fn end(options: Options, journal: &Journal, verdict: Verdict) -> Ended {
         trace_hash: journal.hash(),
         ..Report::new(options, &evidence, verdict.violations)
     };
-    // The history has only the calls that the invariants judge.
-    if report.operations == 0 {
-        report.operations = verdict.operations.unwrap_or(journal.calls());
+    report.operations = journal.calls();
+    let calls = || verdict.history.iter().filter(|(entry, _)| entry.is_call());
+    for (entry, event) in &verdict.history {
+        match event {
+            Event::Episode(episode) => {
+                let count = report.faults.entry(Part::Episode(*episode).to_string()).or_default();
+                count.injected += 1;
+                count.bit +=
+                    u32::from(calls().any(|(call, _)| entry.from <= call.to && call.from <= entry.to));
+            }
+            Event::Session(_) => {
+                report.usefulness.quorum.whole += 1;
+                report.usefulness.quorum.part += u64::from(entry.fate == Fate::Done);
+            }
+            Event::Load(_) => report.operations += 1,
+            _ => {}
+        }
     }
-    report.usefulness.quorum = verdict.answered.unwrap_or(report.usefulness.quorum);
     if !verdict.needs_faults || journal.steps.is_shrunk() {
         report.violations.retain(|violation| violation.invariant != Report::FAULTS_BITE);
     }
     Ended { outcome: Outcome { report, evidence }, entries: journal.entries(), steps: journal.steps.close() }
-}
-
-/// Takes the items of a plan in their order, until one breaks a promise. Breaks if a shrunk plan has ended early.
-pub(crate) async fn follow<T>(
-    journal: &Journal,
-    plan: impl IntoIterator<Item = (Role, T)>,
-    mut take: impl AsyncFnMut(T) -> Result<(), Violation>,
-) -> Result<ControlFlow<()>, Violation> {
-    const ACTOR: &str = "plan";
-    for (role, item) in plan {
-        let passes = match &role {
-            Role::Call(key) => journal.steps.call(ACTOR, Some(key)).await,
-            Role::Fault | Role::Premise => journal.steps.fault(ACTOR).await,
-            Role::Fixed => true,
-        };
-        if passes {
-            take(item).await?;
-        } else if matches!(role, Role::Premise) {
-            return Ok(ControlFlow::Break(()));
-        }
-    }
-    Ok(ControlFlow::Continue(()))
-}
-
-/// Repeats `turn` for as long as `work` lasts. The last turn comes to its end, so that its calls are judged.
-pub(crate) async fn beside<T>(work: impl Future<Output = T>, mut turn: impl AsyncFnMut()) -> T {
-    let is_over = Cell::new(false);
-    let work = async {
-        let result = work.await;
-        is_over.set(true);
-        result
-    };
-    let turns = async {
-        while !is_over.get() {
-            turn().await;
-        }
-    };
-    join(work, turns).await.0
 }
 
 /// Runs `work` on the machine of the client with this number. Its future need not be `Send`.

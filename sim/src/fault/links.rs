@@ -4,7 +4,7 @@ use super::step::Step;
 
 pub(super) type Link = (usize, usize);
 
-pub(super) fn links(from: &[usize], to: &[usize]) -> Vec<Link> {
+pub(crate) fn links(from: &[usize], to: &[usize]) -> Vec<Link> {
     from.iter().flat_map(|from| to.iter().map(|to| (*from, *to))).collect()
 }
 

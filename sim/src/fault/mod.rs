@@ -16,6 +16,8 @@ mod scripted;
 mod step;
 
 pub use kind::FaultKind;
+#[cfg(madsim)]
+pub(crate) use links::links;
 pub use step::{How, Quirk, Step, Weather};
 
 use rand::{Rng, RngExt, seq::SliceRandom};

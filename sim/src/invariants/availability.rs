@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use shoal_proto::types::Consistency;
 
 pub(crate) const NAME: &str = "availability";
+pub(crate) const HITS: &str = "answered reads found a value";
 /// Share of QUORUM operations that succeed while no more owners are out than the level tolerates.
 const TOLERATED_FLOOR: f64 = 0.8;
 /// Share of all QUORUM operations that succeed, whatever is out.
@@ -85,7 +86,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let floors = [
         ("QUORUM operations within the level's tolerance succeeded", tolerated, TOLERATED_FLOOR),
         ("QUORUM operations succeeded", quorum, TOTAL_FLOOR),
-        ("answered reads found a value", hits, HIT_FLOOR),
+        (HITS, hits, HIT_FLOOR),
         (
             "QUORUM operations with enough owners there were not turned away",
             admitted(evidence),

@@ -5,13 +5,13 @@ mod story;
 pub(crate) use story::Request;
 
 use crate::{
-    atomic::Exchange,
     evidence::{Evidence, Incident},
     fault::FaultKind,
-    history::{History, Operation, SimTime},
+    history::{History, SimTime},
+    judges::{Event, Fact},
     options::Options,
     steps::{Selection, gate::Gate},
-    timeline::Entry,
+    timeline::{Entry, Kind},
     watch::Watch,
 };
 use madsim::{net::NetSim, time::TimeHandle};
@@ -65,8 +65,7 @@ pub(crate) struct Journal {
 /// What the judges read.
 #[derive(Default)]
 struct Facts {
-    operations: Vec<Operation>,
-    exchanges: Vec<Exchange>,
+    history: Vec<Fact>,
     incidents: Vec<Incident>,
     open: Vec<OpenIncident>,
     trace: Xxh3Default,
@@ -108,18 +107,25 @@ impl Journal {
         self.net.stat().msg_count
     }
 
-    /// A call returned. The timeline shows it as `entry`.
-    pub(crate) fn operation(&self, operation: Operation, entry: Entry) {
-        self.record(entry);
-        self.lock().operations.push(operation);
+    /// Adds an event to the history. The timeline shows it as `entry`.
+    pub(crate) fn add(&self, entry: Entry, event: Event) {
+        self.record(entry.clone());
+        self.add_unshown(entry, event);
     }
 
-    /// A call of a run with atomic operations returned. Returns its outline.
-    pub(crate) fn exchange(&self, exchange: Exchange) -> Operation {
-        let outline = exchange.outline();
-        self.operation(outline.clone(), Entry::of(&outline, exchange.to_string()));
-        self.lock().exchanges.push(exchange);
-        outline
+    pub(crate) fn add_unshown(&self, entry: Entry, event: Event) {
+        self.lock().history.push((entry, event));
+    }
+
+    /// Adds an event that is no call, and has lasted since `from`.
+    pub(crate) fn add_since(&self, from: SimTime, event: Event) {
+        self.add_unshown(Entry::new(Kind::Note, "log", from, self.now(), &format!("{event:?}")), event);
+    }
+
+    /// Whether no fault goes on, nor the effects of one.
+    pub(crate) fn is_calm(&self) -> bool {
+        let facts = self.lock();
+        facts.open.is_empty() && facts.incidents.iter().all(|it| it.to < self.now())
     }
 
     /// A fault begins. It counts even if the run ends before it does.
@@ -138,11 +144,7 @@ impl Journal {
     /// Its effects are over at `to`.
     pub(crate) fn end_incident(&self, incident: &OpenIncident, to: SimTime) {
         self.lock().open.retain(|other| other != incident);
-        self.incident(incident.until(to));
-    }
-
-    /// Tells the judges of a fault that is over.
-    pub(crate) fn incident(&self, incident: Incident) {
+        let incident = incident.until(to);
         self.trace(&format!("{incident:?}"));
         self.lock().incidents.push(incident);
     }
@@ -160,7 +162,7 @@ impl Journal {
         self.lock().trace.update(line.as_bytes());
     }
 
-    /// Hands out the history, the faults, and what the watch has seen.
+    /// Hands out the outlines of the calls, the faults, and what the watch has seen.
     pub(crate) fn evidence(&self, options: &Options) -> Evidence {
         let mut facts = self.lock();
         let history = History {
@@ -168,7 +170,7 @@ impl Journal {
             epoch: self.epoch(),
             clock_bound: Options::CLOCK_BOUND,
             call_timeout: options.request_timeout,
-            operations: mem::take(&mut facts.operations),
+            operations: facts.history.iter().filter_map(|(_, event)| event.outline()).collect(),
         };
         let mut incidents = mem::take(&mut facts.incidents);
         incidents.extend(facts.open.iter().map(|open| open.until(self.now())));
@@ -176,9 +178,8 @@ impl Journal {
         Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged }
     }
 
-    /// Hands out the calls of a run with atomic operations.
-    pub(crate) fn exchanges(&self) -> Vec<Exchange> {
-        mem::take(&mut self.lock().exchanges)
+    pub(crate) fn take_history(&self) -> Vec<Fact> {
+        mem::take(&mut self.lock().history)
     }
 
     pub(crate) fn hash(&self) -> String {

@@ -118,22 +118,6 @@ impl Journal {
     pub(crate) fn dated(&self, violation: Violation) -> Violation {
         Violation { at: violation.at.or(Some(self.now().0)), ..violation }
     }
-
-    /// Adds the calls to a violation that the last call on `key` has shown. It names that call, and of the earlier calls that have
-    /// to do with `value`, the first and the last.
-    pub(crate) fn blame(&self, mut violation: Violation, key: &str, value: Option<u64>) -> Violation {
-        let story = self.story.lock();
-        let calls = story.entries.iter().filter(|entry| entry.key.as_deref() == Some(key));
-        let mut earlier = calls.clone();
-        let last = earlier.next_back();
-        let mut earlier = earlier.filter(|call| value.is_some_and(|value| call.values.contains(&value)));
-        for call in
-            [earlier.next(), earlier.rfind(|call| call.fate == Fate::Done), last].into_iter().flatten()
-        {
-            violation.what += &format!("\n  {}", call.text);
-        }
-        Violation { key: Some(key.to_owned()), timeline: last_lines(calls), ..self.dated(violation) }
-    }
 }
 
 fn last_lines<'a>(entries: impl DoubleEndedIterator<Item = &'a Entry>) -> Vec<String> {

@@ -3,9 +3,9 @@
 use super::{Nemesis, RECOVERY, gap};
 use crate::{
     content::KeyId,
-    evidence::Incident,
     fault::{FaultKind, Quirk, Step},
     history::FIRST_SCRIPTED,
+    plan::Load,
     scripts::atomic::{ACCEPTS, COMMITS, DECISIONS, FORWARDS, GUESSES, Move, PREPARES, VERDICTS},
     workload,
 };
@@ -23,7 +23,7 @@ const PLACES: [&str; 8] = [ACCEPTS, ACCEPTS, DECISIONS, FORWARDS, PREPARES, GUES
 impl Nemesis {
     /// Has owners lose single messages of rounds, beside all other faults. That leaves edits undecided and makes leaders compete.
     /// It happens once at the start, and again and again in runs with data cuts.
-    pub(crate) async fn disturb_rounds(mut self) {
+    pub(super) async fn disturb_rounds(mut self) {
         const LANE: &str = "rounds";
         let mut rng = self.world.options.stream(LANE);
         while !self.is_done(LANE) {
@@ -31,20 +31,22 @@ impl Nemesis {
             let mut nodes = self.world.cluster.nodes_around(key, &mut rng);
             nodes.truncate(rng.random_range(1..=self.world.options.replicas));
             let place = match PLACES[rng.random_range(0..PLACES.len())] {
-                VERDICTS if self.world.ledger.is_some() => COMMITS,
+                VERDICTS if self.world.plan.has(Load::Transfers) => COMMITS,
                 place => place,
             };
             let (percent, lasts) = (rng.random_range(30..=100), gap(&mut rng, LOSS));
             if self.admits(LANE).await {
-                let from = self.world.journal.now();
-                self.world.journal.begin_fault(LANE, &format!("{place} at nodes {nodes:?}, {percent} %"));
+                let world = self.world.clone();
+                let _beside_others = world.stage.read().await;
+                let incident = world.journal.begin_incident(FaultKind::DataCut, nodes.clone());
+                world.journal.note(&format!("{place} at nodes {nodes:?}, {percent} %"));
                 nodes.iter().for_each(|node| self.set(*node, place, Some(hooks::Quirk::Percent(percent))));
                 self.wait(lasts).await;
                 nodes.iter().for_each(|node| self.set(*node, place, None));
-                self.world.journal.end_faults(LANE);
+                world.journal.undo_incident(&incident);
                 // A round waits for a lost message until its deadline.
                 let to = self.world.journal.now().plus(self.world.options.request_timeout);
-                self.world.journal.incident(Incident { kind: FaultKind::DataCut, nodes, from, to });
+                world.journal.end_incident(&incident, to);
             }
             if !self.world.options.faults.contains(&FaultKind::DataCut) {
                 return;
@@ -54,7 +56,7 @@ impl Nemesis {
     }
 
     /// Makes the moves of a script.
-    pub(crate) async fn play(self, moves: Vec<Move>) {
+    pub(super) async fn play(self, moves: Vec<Move>) {
         let cluster = &self.world.cluster;
         // Nodes agree on the leader once gossip tells each that all others live.
         sleep(self.world.options.gossip_interval * 8).await;
@@ -71,9 +73,9 @@ impl Nemesis {
                     );
                 }
                 Move::Call(via, call) => {
-                    let begin =
-                        |ledger| workload::transfers::begin(&self.world, ledger, client, owners[via], call);
-                    calls.extend(self.world.ledger.as_ref().map(|ledger| begin(ledger).map(drop).boxed()));
+                    calls.push(
+                        workload::transfers::begin(&self.world, client, owners[via], call).map(drop).boxed(),
+                    );
                 }
                 Move::AwaitLast => drop(join_all(calls.pop()).await),
                 Move::Wait(millis) => sleep(Duration::from_millis(millis)).await,
@@ -99,10 +101,10 @@ impl Nemesis {
     }
 
     fn set(&self, node: usize, place: &'static str, how: Option<hooks::Quirk>) {
-        let name = self.world.cluster.name(node);
+        let name = self.world.cluster.id(node);
         match how {
-            Some(how) => hooks::arm(place, name, how),
-            None => hooks::disarm(place, name),
+            Some(how) => hooks::arm(place, name.as_str(), how),
+            None => hooks::disarm(place, name.as_str()),
         }
     }
 }

@@ -6,11 +6,18 @@ mod mutants;
 use arguments::{Arguments, Manner, Subcommands};
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressStyle};
-use shoal_sim::runner::{Batch, Plan, Simulation, build};
+use shoal_sim::runner::{Batch, Plan, Simulation, Totals, build};
 use std::{process::ExitCode, time::Duration};
 
 /// Seeds of a soak between two looks at the clock.
 const SOAK_CHUNK: u64 = 20;
+
+#[derive(serde::Serialize)]
+struct Sums {
+    #[serde(flatten)]
+    totals: Totals,
+    untried_pairs: Vec<String>,
+}
 
 pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let command = Arguments::parse().command;
@@ -70,7 +77,13 @@ fn show(batch: &Batch, json: bool) -> anyhow::Result<bool> {
     if json {
         // The sums do not say which seeds to look at.
         batch.failures.iter().for_each(|failure| eprintln!("{failure}"));
-        println!("{}", serde_json::to_string_pretty(&batch.totals())?);
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&Sums {
+                totals: batch.totals(),
+                untried_pairs: batch.untried_pairs()
+            })?
+        );
     } else {
         println!("{batch}");
     }

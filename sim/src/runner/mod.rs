@@ -3,6 +3,7 @@
 mod batch;
 mod build;
 mod mutants;
+mod pairs;
 mod process;
 mod scenario;
 mod shrink;

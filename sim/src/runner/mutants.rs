@@ -3,7 +3,8 @@
 use super::{Seed, Simulation, batch::in_parallel, process::broken_promise};
 use crate::{
     features::{Features, Workload},
-    options::{Cut, Profile},
+    options::{Cut, Options, Profile},
+    plan::{Episode, Load, Part, Plan, Trait},
     scripts::{self, Script},
 };
 use std::{
@@ -60,7 +61,7 @@ pub const MUTANTS: [Mutant; 131] = [
     // Further sources add all that the first one lacks.
     mutant("copy_only_the_first"),
     mutant("copy_skips_expired"),
-    on_full_nodes("copy_trusts_gaps", 1),
+    on_full_nodes("copy_trusts_gaps", 47),
     // A node that returns shows no old value at ONE.
     mutant("serve_while_behind"),
     mutant("ready_before_caught_up"),
@@ -157,7 +158,7 @@ pub const MUTANTS: [Mutant; 131] = [
     mutant("keep_doubtful_pop"),
     mutant("undo_delivered_pop"),
     // A message arrives at most once, and a push wakes the clients of every node.
-    Mutant { name: "deliver_repeated_batch", seed: Workload::Queues.run(4) },
+    Mutant { name: "deliver_repeated_batch", seed: Workload::Queues.run(3) },
     Mutant { name: "wake_only_own_clients", seed: Workload::Queues.run(1) },
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
@@ -186,18 +187,18 @@ pub const MUTANTS: [Mutant; 131] = [
     mutant("answer_without_flash"),
     mutant("snapshot_without_stubs"),
     // What the policy spares outlasts snapshots, rebuilds and fewer copies.
-    on_full_nodes("snapshot_gives_up_when_full", 1),
-    on_full_nodes("rebuild_ignores_full", 11),
-    on_full_nodes("resize_skips_catch_up", 98),
+    on_full_nodes("snapshot_gives_up_when_full", 6),
+    on_full_nodes("rebuild_ignores_full", 9),
+    on_full_nodes("resize_skips_catch_up", 9),
     // Nothing returns, whatever is evicted and whoever is away.
-    on_full_nodes("missing_key_leaves_no_tombstone", 82),
-    on_full_nodes("left_behind_without_agreement", 96),
-    on_full_nodes("unsettled_tombstones_dropped", 30),
+    on_full_nodes("missing_key_leaves_no_tombstone", 1),
+    on_full_nodes("left_behind_without_agreement", 336),
+    on_full_nodes("unsettled_tombstones_dropped", 6),
     // A cluster that heals by itself keeps its copies, and has one quorum for each key.
-    in_a_fleet("automation_lowers_copies", 8),
-    in_a_fleet("cut_off_moves_living_copies", 24),
-    in_a_fleet("minority_outlives_its_lease", 5),
-    in_a_fleet("cut_off_under_lease", 5),
+    in_a_fleet("automation_lowers_copies", 29),
+    in_a_fleet("cut_off_moves_living_copies", 22),
+    in_a_fleet("minority_outlives_its_lease", 9),
+    in_a_fleet("cut_off_under_lease", 9),
 ];
 
 /// Those that were added since.
@@ -206,23 +207,70 @@ const LATER: &[Mutant] = &[
     mutant("keep_hits_to_itself"),
     mutant("refetch_any_value"),
     // Only a person gives up acknowledged data.
-    under_churn("cut_off_unasked", 10),
+    under_churn("cut_off_unasked", 27),
     // Every change ends, and the record follows the settings of the nodes.
-    under_churn("await_dead_old_owners", 42),
-    under_churn("join_only_once", 63),
-    under_churn("replace_at_every_start", 13),
-    under_churn("late_founder_keeps_no_zone", 13),
-    under_churn("fetch_only_from_members", 87),
+    under_churn("await_dead_old_owners", 7),
+    under_churn("join_only_once", 57),
+    under_churn("replace_at_every_start", 142),
+    under_churn("late_founder_keeps_no_zone", 5),
+    under_churn("fetch_only_from_members", 17),
     // A newcomer ends no living node, and brings nothing back.
-    under_churn("newcomer_wins", 16),
-    under_churn("trust_old_snapshot", 27),
-    under_churn("hear_other_clusters", 3),
+    under_churn("newcomer_wins", 14),
+    under_churn("trust_old_snapshot", 21),
+    under_churn("hear_other_clusters", 1),
     // A check tells what a request would meet.
-    under_churn("count_undialled_owners", 32),
-    under_churn("check_one_owner_set", 54),
+    under_churn("count_undialled_owners", 41),
+    under_churn("check_one_owner_set", 37),
     // A connection sees its own atomic operations.
     Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(1) },
+    // A node that was frozen or cut off finishes what has begun, and starts nothing that its clients have given up.
+    under_churn("thaw_drops_connections", 5),
+    under_churn("overlook_cut", 6),
+    // The absence of some copies is not the absence of a key.
+    on_full_nodes("list_by_volatile_flag", 38),
+    on_full_nodes("list_without_doubt", 17),
+    on_full_nodes("expire_trusts_a_miss", 1),
+    on_full_nodes("forget_without_doubt", 154),
+    on_full_nodes("create_over_sole_copy", 8),
+    Mutant { name: "track_in_empty_store", seed: Workload::Mixed.run(5) },
 ];
+
+/// Whether a drawn run has what a mutant needs in order to show. The search for a seed skips the others, so it stays short when a
+/// change to the node has shifted what each seed does.
+fn may_catch(plan: &Plan, mutant: &str) -> bool {
+    use Episode::*;
+    let (has, heals) = (|episode| plan.has_part(Part::Episode(episode)), plan.has_trait(Trait::SelfHealing));
+    match mutant {
+        "copy_trusts_gaps" => has(UnevenMemory),
+        "snapshot_gives_up_when_full" | "rebuild_ignores_full" => has(RestartWhenFull) && plan.spares(false),
+        "resize_skips_catch_up" => has(ChangeOfCopies),
+        "left_behind_without_agreement" => has(OutagesInTurn) && plan.options.forget_after.as_secs() < 10,
+        "unsettled_tombstones_dropped" => has(Outage) && plan.spares(false),
+        "missing_key_leaves_no_tombstone" | "create_over_sole_copy" | "expire_trusts_a_miss" => {
+            has(SoleCopies)
+        }
+        "list_by_volatile_flag" | "list_without_doubt" => {
+            has(SoleCopies) && plan.options.old_nodes.is_empty()
+        }
+        "forget_without_doubt" => has(Forgetting) && plan.options.old_nodes.is_empty(),
+        "automation_lowers_copies" => has(Deaths) && plan.options.nodes == 3,
+        "cut_off_moves_living_copies" => has(DeadPair) || has(SplitPair),
+        "minority_outlives_its_lease" | "cut_off_under_lease" => has(SplitPair),
+        "cut_off_unasked" => has(Split) && heals && !plan.shape.accept_loss && plan.options.nodes >= 5,
+        "join_only_once" => has(Split) && plan.shape.founders_join && heals,
+        "await_dead_old_owners" | "check_one_owner_set" => has(Change) && plan.options.nodes >= 5,
+        "replace_at_every_start" => has(Deaths),
+        "late_founder_keeps_no_zone" | "fetch_only_from_members" => plan.shape.late > 0,
+        "newcomer_wins" => has(Clones),
+        "trust_old_snapshot" => has(Rollback),
+        "hear_other_clusters" => has(Neighbours),
+        "count_undialled_owners" => has(Undialable),
+        "thaw_drops_connections" => has(Standstill),
+        "overlook_cut" => has(Blackout),
+        "track_in_empty_store" => plan.has(Load::Tracking) && plan.has_trait(Trait::Room),
+        _ => true,
+    }
+}
 
 /// Within how many seeds each must be caught that gets away with its script.
 const SEEDS: u64 = 200;
@@ -302,7 +350,9 @@ pub fn catch_all(
     };
     let search = |mutant: &Mutant| {
         let base = Features::of(mutant.seed).0.workload.run(0);
-        let seeds: Vec<u64> = (base + 1..=base + SEEDS).filter(|seed| *seed != mutant.seed).collect();
+        let is_apt = |seed: &u64| may_catch(&Plan::of(Options::draw(*seed, profile)), mutant.name);
+        let seeds = (base + 1..base + 100 * SEEDS).filter(is_apt).take(SEEDS as usize);
+        let seeds = Vec::from_iter(seeds.filter(|seed| *seed != mutant.seed));
         let mut chunks = seeds.chunks(jobs.max(1));
         chunks.find_map(|chunk| {
             in_parallel(jobs, chunk, |seed| attempt(mutant, *seed)).into_iter().flatten().next()

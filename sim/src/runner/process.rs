@@ -154,7 +154,7 @@ pub(super) fn observe(mut command: Command) -> anyhow::Result<(ExitStatus, Strin
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, what } = self;
-        let options = seed.cut.of(Options::draw(seed.seed, seed.profile));
+        let options = crate::plan::Plan::of(seed.cut.of(Options::draw(seed.seed, seed.profile))).options;
         let options = serde_json::to_string(&options).unwrap_or_default();
         writeln!(f, "seed {} failed: {what}", label(seed.seed))?;
         writeln!(f, "  options: {options}")?;

@@ -5,6 +5,9 @@ use crate::{features::label, invariants::availability::Share, report::FaultCount
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use std::fmt;
 
+/// So many of the pairs that were never tried are named.
+const UNTRIED: usize = 40;
+
 impl fmt::Display for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let totals = self.totals();
@@ -28,6 +31,9 @@ impl fmt::Display for Batch {
         }
         let covering: Vec<String> = self.covering_seeds().into_iter().map(label).collect();
         row("seeds that meet as much", covering.join(", "));
+        let untried = self.untried_pairs();
+        row("pairs never tried", untried.len().to_string());
+        untried.into_iter().take(UNTRIED).for_each(|pair| row("", pair));
         row("promises checked", format!("{}, {} broken", totals.checked, totals.violations));
         row("simulated", format!("{} s", totals.simulated_ms / 1_000));
         row("packets", totals.packets.to_string());

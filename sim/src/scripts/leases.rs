@@ -1,6 +1,6 @@
 //! Scripts in which clients load rows from a source that changes. They name nodes by their place among the owners of row 0.
 
-use super::{Script, calm};
+use super::{Script, script};
 use crate::{
     fault::{How, Quirk, Step},
     options::Options,
@@ -79,10 +79,6 @@ pub fn moves(script: &Script, options: &Options) -> Option<Vec<Move>> {
     Some(moves(&mut options.stream("loads")))
 }
 
-const fn script(name: &'static str, catches: &'static [&'static str]) -> Script {
-    Script { name, catches, cluster: calm, steps: Vec::new }
-}
-
 fn under_a_fault(rng: &mut StdRng) -> Vec<Move> {
     type BeginAndEnd = [fn(usize) -> Step; 2];
     let faults: [BeginAndEnd; 4] =
@@ -93,7 +89,7 @@ fn under_a_fault(rng: &mut StdRng) -> Vec<Move> {
         .concat()
 }
 
-fn traffic(rng: &mut StdRng) -> Vec<Move> {
+pub(crate) fn traffic(rng: &mut StdRng) -> Vec<Move> {
     let draw = |_| {
         let (via, row) = (rng.random_range(0..3), rng.random_range(0..2));
         let next = match rng.random_range(0..20) {

@@ -1,6 +1,6 @@
 //! Runs of two regions that provoke deliberate bugs. Only `US` is small.
 
-use super::{Script, calm};
+use super::{Script, script};
 use crate::regions::{
     Call, Look, Plan, Region, SETTLED_MS,
     Step::{self, *},
@@ -114,8 +114,4 @@ pub fn plan(script: &Script) -> Option<Plan> {
         nodes: 3,
         steps: steps.to_vec(),
     })
-}
-
-const fn script(name: &'static str, catches: &'static [&'static str]) -> Script {
-    Script { name, catches, cluster: calm, steps: Vec::new }
 }

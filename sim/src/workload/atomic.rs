@@ -1,7 +1,9 @@
 //! What clients do in a run with atomic operations.
 
 use super::{
-    Client, WANDER_PERCENT, World, machine,
+    World, actor,
+    client::{Client, WANDER_PERCENT},
+    machine,
     resp::{Endpoint, Failure, Timeout},
 };
 use crate::{
@@ -12,20 +14,23 @@ use crate::{
     },
     content::{KeyId, WriteId},
     history::Operation,
+    judges::Event,
+    timeline::Entry,
 };
 use madsim::task::JoinHandle;
 use rand::RngExt as _;
 use shoal_proto::types::Consistency;
+use std::sync::Arc;
 
 /// Has a new client make one request on the first key.
-pub(crate) fn begin(world: &World, client: u16, via: usize, request: Request) -> JoinHandle<Operation> {
+pub(crate) fn begin(world: &Arc<World>, client: u16, via: usize, request: Request) -> JoinHandle<Operation> {
     let (mut caller, id) =
         (Client::new(client, world.clone()), WriteId { client, sequence: 1, key: KeyId(0) });
     machine(client).spawn(async move { caller.exchange(via, id, request, Consistency::Quorum, 0).await })
 }
 
 /// Has a new client increment many counters in one pipeline, and the first key last.
-pub(crate) fn count_all(world: &World, client: u16, via: usize) -> JoinHandle<bool> {
+pub(crate) fn count_all(world: &Arc<World>, client: u16, via: usize) -> JoinHandle<bool> {
     let pipeline = Pipeline::counting(pipeline::counters(&world.options).chain([KeyId(0)]), client, 0);
     let mut caller = Client::new(client, world.clone());
     machine(client).spawn(async move { caller.send_pipeline(via, pipeline).await })
@@ -64,20 +69,25 @@ impl Client {
         };
         let end = self.world.journal.now();
         let exchange = Exchange { id, via, level, start, end, request, reply, is_pipelined: false };
-        self.world.hearsay.iter().for_each(|hearsay| hearsay.lock().hear(&exchange));
-        self.world.journal.exchange(exchange)
+        self.world.hearsay.lock().hear(&exchange);
+        self.add(exchange)
+    }
+
+    fn add(&self, exchange: Exchange) -> Operation {
+        let outline = exchange.outline();
+        self.world.journal.add(Entry::of(&outline, exchange.to_string()), Event::Atomic(exchange));
+        outline
     }
 
     /// Sends pipelines until the calls of the run are used up. Each counts as one call.
     pub(super) async fn send_pipelines(&mut self) {
         let mut contact = None;
         for turn in 0.. {
-            if !self.world.take_call(self.number) {
+            if !self.world.take_call(&actor(self.number)) {
                 return;
             }
             let Some((node, time)) = self.begin_turn(turn, contact).await else { continue };
-            let World { options, hearsay, .. } = &self.world;
-            let hearsay = hearsay.as_ref().expect("only runs with atomic operations have pipelines");
+            let World { options, hearsay, .. } = &*self.world;
             let pipeline = Pipeline::draw(options, &hearsay.lock(), self.sequence, time, &mut self.rng);
             let stays =
                 self.send_pipeline(node, pipeline).await && !self.rng.random_ratio(WANDER_PERCENT, 100);
@@ -87,7 +97,7 @@ impl Client {
 
     /// Writes down each command. Returns whether all are answered.
     async fn send_pipeline(&mut self, node: usize, Pipeline { level, commands }: Pipeline) -> bool {
-        let World { options, cluster, journal, .. } = &self.world;
+        let World { options, cluster, journal, .. } = &*self.world;
         self.sequence += commands.len() as u32;
         let endpoint = match level {
             Some(level) => Endpoint::with(cluster.resp_address(node), format!("CL {level}")),
@@ -99,7 +109,7 @@ impl Client {
         for (command, output) in commands.iter().zip(outputs) {
             let Command { id, request, level, .. } = *command;
             let reply = output.map_or_else(|it| failed(request, it), |it| command.reply(it));
-            journal.exchange(Exchange { id, via, level, start, end, request, reply, is_pipelined: true });
+            self.add(Exchange { id, via, level, start, end, request, reply, is_pipelined: true });
         }
         is_answered
     }

@@ -1,57 +1,76 @@
-//! Plays a script of `scripts::leases`: processes that load rows through the real client.
+//! Processes that load rows through the real client.
 
 use super::{
-    World, machine,
+    World,
     resp::{Connections, Endpoint},
 };
-use crate::{content::KeyId, history::FIRST_SCRIPTED, invariants::leases::Event, scripts::leases::Move};
+use crate::{
+    invariants::leases::Event,
+    judges,
+    scripts::leases::{Move, traffic},
+};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use shoal_client::{CallOptions, Client, ClientConfig, Loaded, Routing, Source};
-use shoal_proto::types::{Consistency, Output, Value};
+use shoal_proto::types::{Consistency, Key, Output, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// The source, and what has happened to it.
+/// The source.
 #[derive(Default)]
 struct Rows {
     versions: BTreeMap<u16, u32>,
     /// The versions whose deletion from the cache is acknowledged.
     floors: BTreeMap<u16, u32>,
-    events: Vec<Event>,
 }
 
 #[derive(Clone)]
 struct Loaders {
-    world: World,
+    world: Arc<World>,
     rows: Arc<Mutex<Rows>>,
 }
 
-/// Makes the moves, and returns what has happened.
-pub(crate) async fn play(world: World, moves: Vec<Move>) -> Vec<Event> {
-    let loaders = Loaders { world, rows: Arc::default() };
-    machine(FIRST_SCRIPTED).spawn(loaders.play(moves)).await.expect("nothing ends a client's machine")
+pub(super) async fn run(world: Arc<World>) {
+    let (loaders, mut calls) = (Loaders { world: world.clone(), rows: Arc::default() }, Vec::new());
+    // Nodes agree on the grantor once gossip tells each that all others live.
+    sleep(world.options.gossip_interval * 8).await;
+    if let Some(moves) = &world.plan.script.loaders {
+        let owners = world.cluster.owners_of(&key(0));
+        loaders.play(&[&moves[..], &[Move::Await]].concat(), &owners, &mut calls).await;
+    } else {
+        loaders.note(Event::Fault);
+        for turn in (0..).take_while(|_| world.goes_on("loaders")) {
+            let rng = &mut world.options.stream(&format!("loaders {turn}"));
+            let moves = traffic(rng);
+            if let Some((node, _)) = world.turn("loaders", None, rng).await {
+                loaders.play(&moves[..2], &[node; 3], &mut calls).await;
+            }
+        }
+    }
+    world.await_audit().await;
+    join_all(calls).await;
+}
+
+fn key(row: u16) -> Key {
+    Key::new(format!("row:{row}")).expect("a short key")
 }
 
 impl Loaders {
-    async fn play(self, moves: Vec<Move>) -> Vec<Event> {
+    async fn play(&self, moves: &[Move], nodes: &[usize], calls: &mut Vec<tokio::task::JoinHandle<()>>) {
         let cluster = &self.world.cluster;
-        // Nodes agree on the grantor once gossip tells each that all others live.
-        sleep(self.world.options.gossip_interval * 8).await;
-        let (nodes, mut calls) = (cluster.owners().remove(&KeyId(0)).unwrap_or_default(), Vec::new());
-        for (seed, next) in (0..).zip(moves.into_iter().chain([Move::Await])) {
-            match next {
+        for next in moves {
+            match *next {
                 Move::Load(via, row, ms) => {
-                    calls.push(tokio::spawn(self.clone().call(nodes[via], row, ms, seed)))
+                    calls.push(tokio::spawn(self.clone().call(nodes[via], row, ms, self.world.number())))
                 }
                 Move::Abandon(via, row) => {
-                    drop(self.send(nodes[via], &format!("SHOAL.LEASE {}", KeyId(row))).await)
+                    drop(self.send(nodes[via], &format!("SHOAL.LEASE row:{row}")).await)
                 }
                 Move::Change(via, row) => self.change(nodes[via], row).await,
                 Move::Bound(most) => {
-                    for node in &nodes {
+                    for node in nodes {
                         self.send(*node, &format!("CONFIG SET source_loads {most}")).await;
                     }
                     self.note(Event::Bounded(most * nodes.len()));
@@ -67,12 +86,11 @@ impl Loaders {
                 }
             }
         }
-        std::mem::take(&mut self.rows.lock().events)
     }
 
     async fn change(&self, node: usize, row: u16) {
         let version = *self.rows.lock().versions.entry(row).and_modify(|version| *version += 1).or_insert(1);
-        if let Some(Output::Integer(_)) = self.send(node, &format!("CL QUORUM DEL {}", KeyId(row))).await {
+        if let Some(Output::Integer(_)) = self.send(node, &format!("CL QUORUM DEL row:{row}")).await {
             self.rows.lock().floors.insert(row, version);
         }
     }
@@ -92,7 +110,7 @@ impl Loaders {
             Value::new(version.to_be_bytes().to_vec())
         };
         let options = CallOptions { consistency: Some(Consistency::Quorum), ..CallOptions::default() };
-        match client.get_or_load(KeyId(row).to_key(), None, &options, load).await {
+        match client.get_or_load(key(row), None, &options, load).await {
             Ok(Loaded { value, source: Source::Cache(_) }) => {
                 let version = u32::from_be_bytes(value.as_bytes().try_into().expect("only loaders write"));
                 self.note(Event::Served { row, version, floor });
@@ -111,6 +129,6 @@ impl Loaders {
 
     fn note(&self, event: Event) {
         self.world.journal.note(&format!("{event:?}"));
-        self.rows.lock().events.push(event);
+        self.world.journal.add_since(self.world.journal.now(), judges::Event::Load(event));
     }
 }

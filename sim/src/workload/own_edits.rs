@@ -9,7 +9,7 @@ use super::{
 use crate::{cluster::set_weather, fault::Weather, timeline::Entry};
 use futures::future::join_all;
 use shoal_proto::types::{Key, Output};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// One message may take longer than two others in a row.
 const UNEVEN: Weather = Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 12, spikes: false };
@@ -20,7 +20,7 @@ const COUNTERS: usize = 20;
 const FIRST_CLIENT: u16 = 61_000;
 
 /// Increments counters through every node, and reads each back. Returns the reads that missed their increment.
-pub(crate) async fn missed(world: &World) -> Vec<String> {
+pub(crate) async fn missed(world: &Arc<World>) -> Vec<String> {
     // A read that hedges may get the answer of the third owner first.
     if world.options.read_patience < ROUND_TRIP || !is_calm(world) {
         return Vec::new();
@@ -37,14 +37,14 @@ pub(crate) async fn missed(world: &World) -> Vec<String> {
 }
 
 /// Whether all nodes agree on whom to ask first.
-fn is_calm(world: &World) -> bool {
-    world.cluster.up().into_iter().filter_map(|node| world.cluster.machine(node).1).all(|running| {
+fn is_calm(world: &Arc<World>) -> bool {
+    world.cluster.up().into_iter().filter_map(|node| world.cluster.node(node)).all(|running| {
         let (status, slow) = (running.info().status(), running.info().slow_members());
         slow.is_empty() && status.nodes.iter().all(|it| !it.member || (it.live && it.info.ready))
     })
 }
 
-async fn read_back(world: World, node: usize) -> Vec<String> {
+async fn read_back(world: Arc<World>, node: usize) -> Vec<String> {
     let is_elsewhere = |name: &String| {
         Key::new(name.clone()).is_ok_and(|key| !world.cluster.owners_of(&key).contains(&node))
     };

@@ -1,12 +1,7 @@
-//! A Redis client. It sends arrays over lasting connections, as real ones do, and repeats nothing.
+//! A Redis client. It sends arrays over lasting connections, as real ones do.
 //!
-//! It has a connection for each node and level or database, and reopens it after a timeout or a break. In a run with atomic
-//! operations one client sends pipelines of 2 to 10 commands: `GET`, `SET`, `DEL`, `EXISTS` and `EXPIRE` on keys of its own, and
-//! reads and edits of the others' keys. Each command is a call of the history.
-//!
-//! - **at QUORUM:** The history is linearizable, and the commands on a key take effect in their order.
-//! - **at the default level:** Edits are linearizable. A read finds only what an earlier command has stored under its key, and
-//!   the owners converge.
+//! It has a connection for each node and level or database, and closes it after a timeout or a break. The network may still deliver what
+//! was sent on it.
 
 use crate::{
     history::SimTime,
@@ -73,7 +68,7 @@ pub(crate) fn fate(reply: &Result<Output, Failure>) -> Fate {
 
 /// A command through the node `via`, as the timeline shows it. Its first argument counts as its key.
 pub(crate) fn entry(via: usize, line: &str, time: Range<SimTime>, reply: &Result<Output, Failure>) -> Entry {
-    const READS: [&str; 6] = ["GET", "MGET", "LRANGE", "SMEMBERS", "HKEYS", "XRANGE"];
+    const READS: [&str; 8] = ["KEYS", "SCAN", "GET", "MGET", "LRANGE", "SMEMBERS", "HKEYS", "XRANGE"];
     // Only padding makes a word so long.
     let short = |word: &str| match word.get(..40) {
         Some(head) => format!("{}...", head.trim_end_matches('.')),
@@ -164,20 +159,6 @@ impl Connections {
     }
 }
 
-/// A connection that has subscribed to a channel.
-pub(crate) struct Subscription(Connection);
-
-impl Subscription {
-    pub(crate) async fn open(address: SocketAddr, channel: &str) -> io::Result<Self> {
-        open(&Endpoint::with(address, format!("SUBSCRIBE {channel}"))).await.map(Self)
-    }
-
-    /// The next message, as its kind, its channel and its text.
-    pub(crate) async fn next(&mut self) -> io::Result<Output> {
-        read(&mut self.0).await
-    }
-}
-
 /// Whether a command that has failed with `error` may take effect.
 pub(super) fn is_in_doubt(error: &str) -> bool {
     ["may still take effect", "may have taken effect"].iter().any(|doubt| error.contains(doubt))
@@ -189,7 +170,7 @@ async fn within<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>)
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn open(endpoint: &Endpoint) -> io::Result<Connection> {
+pub(super) async fn open(endpoint: &Endpoint) -> io::Result<Connection> {
     let mut connection = BufReader::new(TcpStream::connect(endpoint.address).await?);
     if let Some(setup) = &endpoint.setup {
         write(&mut connection, std::slice::from_ref(setup)).await?;
@@ -200,7 +181,7 @@ async fn open(endpoint: &Endpoint) -> io::Result<Connection> {
     Ok(connection)
 }
 
-async fn write(connection: &mut Connection, lines: &[String]) -> io::Result<()> {
+pub(super) async fn write(connection: &mut (impl AsyncWriteExt + Unpin), lines: &[String]) -> io::Result<()> {
     let mut request = String::new();
     for line in lines {
         request += &format!("*{}\r\n", line.split(' ').count());
@@ -210,8 +191,8 @@ async fn write(connection: &mut Connection, lines: &[String]) -> io::Result<()> 
     connection.flush().await
 }
 
-/// Reads one reply in RESP2.
-async fn read(stream: &mut Connection) -> io::Result<Output> {
+/// Reads one reply. The maps and pushes of RESP3 become arrays.
+pub(super) async fn read(stream: &mut (impl AsyncBufReadExt + Unpin)) -> io::Result<Output> {
     let (kind, mut line) = (stream.read_u8().await?, String::new());
     stream.read_line(&mut line).await?;
     let line = line.strip_suffix("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -219,16 +200,16 @@ async fn read(stream: &mut Connection) -> io::Result<Output> {
         (b'+', _) => Output::Status(line.to_owned()),
         (b'-', _) => Output::Error(line.to_owned()),
         (b':', Ok(number)) => Output::Integer(number),
-        (b'$' | b'*', Ok(-1)) => Output::Nil,
+        (b'$' | b'*', Ok(-1)) | (b'_', _) => Output::Nil,
         (b'$', Ok(length @ 0..)) => {
             let mut bytes = vec![0; length as usize];
             stream.read_exact(&mut bytes).await?;
             stream.read_exact(&mut [0; 2]).await?;
             Output::Bulk(bytes.into())
         }
-        (b'*', Ok(length @ 0..)) => {
+        (b'*' | b'>' | b'%', Ok(length @ 0..)) => {
             let mut items = Vec::new();
-            for _ in 0..length {
+            for _ in 0..length * (1 + i64::from(kind == b'%')) {
                 items.push(Box::pin(read(stream)).await?);
             }
             Output::Array(items)

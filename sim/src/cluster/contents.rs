@@ -1,0 +1,126 @@
+//! What the nodes hold, and who owns it.
+
+use super::{Cluster, RecordNumber};
+use crate::{
+    content::KeyId,
+    evidence::{OwnerGroups, Peak},
+    journal::Journal,
+    options::Options,
+    snapshot::{Agreed, Snapshot},
+};
+use shoal_membership::ClusterView;
+use shoal_node::{RunningNode, limits};
+use shoal_proto::types::{Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
+use std::{collections::BTreeMap, sync::Arc};
+
+impl Cluster {
+    /// What a node holds, if it runs.
+    pub(crate) fn held(&self, node: usize) -> Option<Peak> {
+        let stats = self.node(node)?.info().stats();
+        let max_hint_bytes = stats.max_bytes / limits::HINT_MEMORY_DIVISOR;
+        Some(Peak {
+            bytes: stats.bytes,
+            max_bytes: stats.max_bytes,
+            hint_bytes: stats.hint_bytes,
+            max_hint_bytes,
+        })
+    }
+
+    /// For each owner of a key, the revision of the value that it would serve. Looking changes nothing.
+    pub(crate) fn revisions(&self, key: &Key) -> Vec<Option<Tag>> {
+        let revision = |owner| {
+            let node = self.node(owner)?;
+            let vnode = node.local().cluster.view().vnode_of(key.as_bytes())?;
+            let (revision, is_in_doubt) =
+                node.local().store.revision(vnode, node.coordinator().hears_of(key)?)?;
+            (!is_in_doubt).then_some(revision)
+        };
+        self.owners_of(key).into_iter().map(revision).collect()
+    }
+
+    pub(crate) fn record_of(&self, node: usize) -> Option<Arc<RingRecord>> {
+        self.node(node)?.local().cluster.view().record().cloned()
+    }
+
+    pub(crate) fn newest_record(&self, region: usize) -> Option<Arc<RingRecord>> {
+        self.region(region).into_iter().filter_map(|node| self.record_of(node)).max_by_key(|it| it.number())
+    }
+
+    /// The stores of all nodes that are up, judged by the fastest clock.
+    pub(crate) fn snapshot(&self, journal: &Journal) -> Snapshot {
+        let at = journal.now();
+        let fastest = UnixMillis(self.epoch.0 + at.plus(Options::CLOCK_BOUND).0 / 1_000);
+        let stores = self.running().map(|(node, running)| (node, running.dump()));
+        Snapshot { agreed: self.agreed(), ..Snapshot::new(at, fastest, stores, self.owners()) }
+    }
+
+    /// What every node that is up, and votes, knows to be agreed of the vnodes it owns. Who has yet to hear of the newest
+    /// record votes on nothing: it may take itself for an owner that it is no longer.
+    pub(crate) fn agreed(&self) -> BTreeMap<u16, Vec<(usize, Agreed)>> {
+        let mut agreed: BTreeMap<u16, Vec<(usize, Agreed)>> = BTreeMap::new();
+        let number = |node: &RunningNode| node.local().cluster.view().record().map(|record| record.number());
+        let newest = self.running().filter_map(|(_, node)| number(&node)).max();
+        for (node, running) in self.running().filter(|(_, running)| number(running) == newest) {
+            let local = running.local();
+            for vnode in local.cluster.view().my_vnodes() {
+                if local.vnodes.trust(vnode) == Trust::Ready {
+                    let marks = local.store.watermarks(vnode);
+                    let [confirmed, settled] =
+                        [marks.confirmed, marks.settled].map(|tag| tag.map_or(0, Tag::to_bits));
+                    agreed.entry(vnode.0).or_default().push((node, Agreed { confirmed, settled }));
+                }
+            }
+        }
+        agreed
+    }
+
+    /// Who owns the keys of the workload, as the node sees it that knows the newest record.
+    pub(crate) fn owners(&self) -> BTreeMap<KeyId, Vec<usize>> {
+        let first =
+            |(key, groups): (KeyId, Vec<Vec<usize>>)| (key, groups.into_iter().next().unwrap_or_default());
+        self.newest_view()
+            .map_or_else(BTreeMap::new, |view| self.groups(&view).into_iter().map(first).collect())
+    }
+
+    /// Who owns any key, in the same way.
+    pub(crate) fn owners_of(&self, key: &Key) -> Vec<usize> {
+        let Some(view) = self.newest_view() else { return Vec::new() };
+        let owners = view.vnode_of(key.as_bytes()).and_then(|vnode| view.owner_sets(vnode).next());
+        owners
+            .into_iter()
+            .flatten()
+            .filter_map(|owner| self.number_of(&view.member(*owner).node_id))
+            .collect()
+    }
+
+    /// The number of the newest record that any node knows, and the owners by it, unless it is `known`.
+    pub(crate) fn owners_unless(&self, known: Option<RecordNumber>) -> Option<(RecordNumber, OwnerGroups)> {
+        let view = self.newest_view()?;
+        let number = view.record()?.number();
+        (Some(number) != known).then(|| (number, self.groups(&view)))
+    }
+
+    fn newest_view(&self) -> Option<Arc<ClusterView>> {
+        let views = self.running().map(|(_, node)| node.local().cluster.view());
+        views.max_by_key(|view| view.record().map(|record| record.number()))
+    }
+
+    /// The owners of every key of the workload: one group, or two while they change.
+    fn groups(&self, view: &ClusterView) -> OwnerGroups {
+        let numbers = |group: &[u16]| -> Vec<usize> {
+            group.iter().filter_map(|owner| self.number_of(&view.member(*owner).node_id)).collect()
+        };
+        let groups_of = |key: KeyId| {
+            let vnode = view.vnode_of(key.to_key().as_bytes())?;
+            Some((key, view.owner_sets(vnode).map(numbers).collect()))
+        };
+        self.keys.iter().copied().filter_map(groups_of).collect()
+    }
+
+    fn number_of(&self, name: &NodeId) -> Option<usize> {
+        (0..self.size()).find(|node| {
+            let tenant = self.tenant(*node);
+            tenant.region.is_some() && tenant.config.node_id == *name
+        })
+    }
+}

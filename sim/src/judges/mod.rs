@@ -1,0 +1,131 @@
+//! Pure: the one history of a run, and all judges. Each reads the whole history, whichever loads have made its calls.
+#![cfg_attr(not(madsim), expect(dead_code, reason = "only the simulator makes a history"))]
+
+pub(crate) mod elements;
+pub(crate) mod honesty;
+mod observers;
+pub(crate) mod progress;
+pub(crate) mod queues;
+pub(crate) mod regions;
+#[cfg(test)]
+mod tests;
+pub(crate) mod tracking;
+mod versions;
+
+use crate::{
+    atomic::Exchange,
+    evidence::Evidence,
+    history::{Operation, SimTime},
+    invariants::{self, Violation, leases},
+    plan::{Episode, Plan},
+    timeline::{Entry, Fate},
+    transfers::Record,
+};
+use std::ops::Range;
+
+/// Each judge with the number of its promises.
+const JUDGES: [(Judge, usize); 11] = [
+    (versions::registers, invariants::COUNT),
+    (versions::atomic, invariants::atomic::COUNT),
+    (versions::transfers, invariants::transfers::COUNT),
+    (versions::loads, leases::COUNT),
+    (elements::check, 3),
+    (observers::check, 2),
+    (honesty::check, 2),
+    (honesty::check_standstills, 1),
+    (queues::check, 6),
+    (regions::check, 7),
+    (tracking::check, 1),
+];
+
+type Judge = fn(&Run) -> Vec<Violation>;
+
+/// A call with its answer, or something that was done to the cluster.
+#[derive(Debug, Clone)]
+pub(crate) enum Event {
+    Register(Operation),
+    Atomic(Exchange),
+    /// With the node that was called.
+    Transfer(Record, usize),
+    Session(elements::Command),
+    Queue(queues::Event),
+    Load(leases::Event),
+    Region(regions::Event),
+    Tracking(tracking::Event),
+    Episode(Episode),
+    /// A node has crashed or fallen silent, which the others take a while to notice.
+    Silence,
+    /// This node was frozen or without a network, for long enough to drop the requests that were sent to it meanwhile.
+    Blackout(usize),
+    /// All nodes were frozen together.
+    Standstill,
+}
+
+/// An event, and its entry in the timeline, which has its times, its key and its fate.
+pub(crate) type Fact = (Entry, Event);
+
+/// What judges read.
+pub(crate) struct Run<'a> {
+    pub(crate) plan: &'a Plan,
+    /// In the order in which the events ended.
+    pub(crate) history: &'a [Fact],
+    pub(crate) evidence: &'a Evidence,
+    /// Since when a key has no promise, because most of its owners have lost their memory or were given up. Without a key, since
+    /// when some key has none.
+    pub(crate) forfeited: &'a dyn Fn(Option<&str>) -> Option<SimTime>,
+}
+
+impl Event {
+    /// The call as a plain read or write, if it is on a key whose owners are watched.
+    pub(crate) fn outline(&self) -> Option<Operation> {
+        match self {
+            Self::Register(operation) => Some(operation.clone()),
+            Self::Atomic(exchange) => Some(exchange.outline()),
+            Self::Transfer(record, via) => Some(record.outline(*via)),
+            _ => None,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Every broken promise, and how many promises there are.
+    pub(crate) fn judge(&self) -> (Vec<Violation>, usize) {
+        let own = self.plan.script.judges.iter().flat_map(|judge| judge(self.evidence));
+        let mut violations = Vec::from_iter(JUDGES.iter().flat_map(|(judge, _)| judge(self)).chain(own));
+        // Several judges look at the nodes' memory and watermarks.
+        let mut told = std::collections::BTreeSet::new();
+        violations.retain(|it| told.insert((it.invariant.clone(), it.what.clone())));
+        (violations, JUDGES.iter().map(|(_, promises)| promises).sum())
+    }
+
+    fn is_forfeited(&self, key: &str) -> bool {
+        (self.forfeited)(Some(key)).is_some()
+    }
+
+    /// When the events of some kind went on.
+    fn times(&self, is_meant: impl Fn(&Event) -> bool) -> Vec<Range<SimTime>> {
+        self.history
+            .iter()
+            .filter(|(_, event)| is_meant(event))
+            .map(|(entry, _)| entry.from..entry.to)
+            .collect()
+    }
+
+    /// Objects to the call `last`. Of the earlier calls on its key that have to do with `value`, it names the first and the last.
+    fn blame(&self, promise: &str, what: &str, last: &Entry, value: Option<u64>) -> Violation {
+        const CONTEXT: usize = 16;
+        let before =
+            self.history.iter().map(|(entry, _)| entry).take_while(|entry| !std::ptr::eq(*entry, last));
+        let calls = Vec::from_iter(before.filter(|entry| entry.key == last.key));
+        let mut earlier =
+            calls.iter().copied().filter(|call| value.is_some_and(|value| call.values.contains(&value)));
+        let named = [earlier.next(), earlier.rfind(|call| call.fate == Fate::Done), Some(last)];
+        let what = named
+            .into_iter()
+            .flatten()
+            .fold(what.to_owned(), |text, call| format!("{text}\n  {}", call.text));
+        let timeline =
+            calls[calls.len().saturating_sub(CONTEXT)..].iter().chain([&last]).map(|it| it.line()).collect();
+        Violation { key: last.key.clone(), at: Some(last.to.0), timeline, ..Violation::new(promise, what) }
+    }
+}

@@ -1,0 +1,358 @@
+//! The Rust clients: unrelated callers, each on a machine of its own, mostly after the same few keys.
+
+use super::{World, actor, machine, resp};
+use crate::{
+    atomic::pipeline,
+    calls::{self, SMALL_BYTES},
+    content::{KeyId, WriteId},
+    history::{
+        Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, SimTime, has_near_cache, keeps_session,
+    },
+    judges::Event,
+    options::{Access, Options},
+    plan::{Load, REGISTERS_BESIDE},
+    scenario::Call,
+    session::{self, Session},
+    timeline::Entry,
+};
+use futures::future::join_all;
+use madsim::{runtime::NodeHandle, task::JoinHandle};
+use rand::{
+    RngExt,
+    rngs::StdRng,
+    seq::{IndexedRandom, SliceRandom},
+};
+use shoal_client::Session as Seen;
+use shoal_proto::types::Consistency;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+/// How many calls follow the one before at once.
+const BURST_PERCENT: u32 = 40;
+/// How many calls go to another node than the one before although that one answered.
+pub(super) const WANDER_PERCENT: u32 = 5;
+/// Nodes that are tried before a call is given up.
+const CONNECTIONS_PER_CALL: usize = 3;
+/// The client that only flushes.
+const FLUSHER: u16 = 49;
+
+/// Makes one call at QUORUM without waiting for it, by a client of its own.
+pub(crate) fn press(world: &Arc<World>, via: usize, key: KeyId, action: Action) {
+    let pressed = &mut world.state.lock().pressed;
+    let number = FIRST_PRESSING + pressed.len() as u16;
+    let mut client = Client::new(number, world.clone());
+    let call = async move {
+        client.perform(via, key, action, Consistency::Quorum, SMALL_BYTES).await;
+    };
+    pressed.push(machine(number).spawn(call));
+}
+
+/// Waits for all calls that faults made.
+pub(crate) async fn pressed(world: &Arc<World>) {
+    let calls = std::mem::take(&mut world.state.lock().pressed);
+    join_all(calls).await;
+}
+
+/// The clients of a script, each on a machine of its own.
+#[derive(Default)]
+pub(crate) struct Callers(parking_lot::Mutex<BTreeMap<u16, Caller>>);
+
+#[derive(Clone)]
+struct Caller {
+    machine: NodeHandle,
+    /// Held while it calls.
+    client: Arc<tokio::sync::Mutex<Client>>,
+}
+
+impl Callers {
+    /// Has a client call as soon as its last call is answered.
+    pub(crate) async fn begin(&self, world: &Arc<World>, client: u16, via: usize, call: Call) {
+        let new = || {
+            let number = FIRST_SCRIPTED + client;
+            let client = Client { access: world.options.access, ..Client::new(number, world.clone()) };
+            Caller { machine: machine(number), client: Arc::new(client.into()) }
+        };
+        let caller = self.0.lock().entry(client).or_insert_with(new).clone();
+        let mut client = caller.client.clone().lock_owned().await;
+        let Call { key, action, level, bytes } = call;
+        caller.machine.spawn(async move { client.perform(via, key, action, level, bytes).await });
+    }
+
+    /// Waits for the answer to the last call of a client.
+    pub(crate) async fn answered(&self, client: u16) {
+        let caller = self.0.lock().get(&client).cloned();
+        if let Some(caller) = caller {
+            drop(caller.client.lock().await);
+        }
+    }
+
+    /// Waits for the answers to all calls, and closes the connections.
+    pub(crate) async fn all_answered(&self) {
+        let clients = Vec::from_iter(self.0.lock().keys().copied());
+        for client in clients {
+            self.answered(client).await;
+        }
+        self.0.lock().clear();
+    }
+}
+
+/// Starts a client on the keys from `first_key` on. It returns once the calls of the run are used up.
+pub(super) fn start(world: &Arc<World>, number: u16, first_key: u16) -> JoinHandle<()> {
+    let client = Client { access: world.options.access, first_key, ..Client::new(number, world.clone()) };
+    machine(number).spawn(async move { Box::pin(client.work()).await })
+}
+
+pub(super) async fn flush_now_and_then(world: Arc<World>) {
+    let mut client = Client::new(FLUSHER, world.clone());
+    for turn in (0..).take_while(|_| world.goes_on(&actor(FLUSHER))) {
+        client
+            .take_turn(
+                turn,
+                Some(Call { key: KeyId(0), action: Action::Flush, level: Consistency::All, bytes: 0 }),
+            )
+            .await;
+        sleep(Duration::from_millis(client.rng.random_range(2_000..10_000))).await;
+    }
+    world.await_audit().await;
+}
+
+/// After the heal: every kind of call through every node on every key, each of which must succeed. Returns those that
+/// did not.
+pub(crate) async fn check_service(world: &Arc<World>) -> Vec<Operation> {
+    let number = world.options.clients;
+    let mut client = Client::new(number, world.clone());
+    let service = async move {
+        let mut failures = Vec::new();
+        let nodes = client.world.cluster.nodes();
+        for (KeyId(key), &node) in client.world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
+            let actions =
+                [Action::Read, Action::Write { ttl: None }, Action::Read, Action::Delete, Action::Read];
+            for action in actions {
+                let operation =
+                    client.perform(node, KeyId(key), action, Consistency::Quorum, SMALL_BYTES).await;
+                failures.extend(operation.reached().is_none().then_some(operation));
+            }
+            let operation =
+                client.perform(node, KeyId(key), Action::Read, Consistency::One, SMALL_BYTES).await;
+            failures.extend(operation.reached().is_none().then_some(operation));
+        }
+        // Last: it takes everything away.
+        for (node, action) in nodes.into_iter().zip([Action::Flush, Action::Flush, Action::Read]) {
+            let operation = client.perform(node, KeyId(0), action, Consistency::All, SMALL_BYTES).await;
+            failures.extend(operation.reached().is_none().then_some(operation));
+        }
+        failures
+    };
+    machine(number).spawn(service).await.unwrap_or_default()
+}
+
+/// Streams that stalled under faults take a few seconds to be given up.
+const READ_ALL_ATTEMPTS: u32 = 20;
+
+/// Reads every key at ALL, as users who want their owners brought up to date would: hints die with the coordinator that
+/// keeps them, and what they held is then found by read repair alone.
+pub(crate) async fn read_all_owners(world: &Arc<World>) {
+    let number = world.options.clients + 1;
+    let mut client = Client::new(number, world.clone());
+    let reads = async move {
+        let nodes = client.world.cluster.nodes();
+        for (KeyId(key), &node) in client.world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
+            for _ in 0..READ_ALL_ATTEMPTS {
+                client.think().await;
+                let read =
+                    client.perform(node, KeyId(key), Action::Read, Consistency::All, SMALL_BYTES).await;
+                if read.reached().is_some() {
+                    break;
+                }
+            }
+        }
+    };
+    _ = machine(number).spawn(reads).await;
+}
+
+pub(super) struct Client {
+    pub(super) number: u16,
+    pub(super) sequence: u32,
+    first_key: u16,
+    access: Access,
+    pub(super) session: Option<Session>,
+    /// What it has seen, over all its connections; without it clients hold themselves to what they can.
+    seen: Option<Seen>,
+    pub(super) redis: resp::Connections,
+    pub(super) rng: StdRng,
+    pub(super) world: Arc<World>,
+}
+
+impl Client {
+    pub(super) fn new(number: u16, world: Arc<World>) -> Self {
+        let rng = world.options.stream(&format!("client {number}"));
+        let seen = keeps_session(number).then(Seen::default);
+        let redis = resp::Connections::default();
+        Self {
+            number,
+            sequence: 0,
+            first_key: 0,
+            access: Access::Contact,
+            session: None,
+            seen,
+            redis,
+            rng,
+            world,
+        }
+    }
+
+    async fn work(mut self) {
+        match self.world.plan.script.calls {
+            Some(calls) => {
+                for turn in 0.. {
+                    let Some(call) = calls(self.number, turn) else { return };
+                    self.take_turn(turn, Some(call)).await;
+                }
+            }
+            None if self.number == pipeline::CLIENT && self.world.plan.has(Load::Atomic) => {
+                self.send_pipelines().await;
+            }
+            None => self.work_by_lot().await,
+        }
+    }
+
+    async fn work_by_lot(&mut self) {
+        for turn in 0.. {
+            if !self.world.take_call(&actor(self.number)) {
+                return;
+            }
+            self.take_turn(turn, None).await;
+        }
+    }
+
+    /// Thinks, and returns the node and the time of the next call, unless shrinking leaves it out.
+    pub(super) async fn begin_turn(
+        &mut self,
+        turn: u32,
+        contact: Option<usize>,
+    ) -> Option<(usize, Duration)> {
+        // Each turn has a stream of its own, so that it draws the same whatever became of the earlier ones.
+        self.rng = self.world.options.stream(&format!("client {} turn {turn}", self.number));
+        self.think().await;
+        self.world.turn(&actor(self.number), contact, &mut self.rng).await
+    }
+
+    /// Makes `call`, or a drawn one.
+    async fn take_turn(&mut self, turn: u32, call: Option<Call>) {
+        let contact = self.session.as_ref().and_then(|session| session.node);
+        let Some((node, time)) = self.begin_turn(turn, contact).await else { return };
+        let Call { key, action, level, bytes } =
+            call.unwrap_or_else(|| calls::draw(&self.world.options, time, &mut self.rng));
+        let key = KeyId(self.first_key + key.0);
+        if action != Action::Flush {
+            self.world.journal.steps.name_key(&key.to_string());
+        }
+        self.sequence = turn;
+        let operation = Box::pin(self.perform(node, key, action, level, bytes)).await;
+        let is_bound = self.access == Access::Contact;
+        if (is_bound && operation.reached().is_none()) || self.rng.random_ratio(WANDER_PERCENT, 100) {
+            self.session = None;
+        }
+    }
+
+    async fn think(&mut self) {
+        let pause = if self.rng.random_ratio(BURST_PERCENT, 100) {
+            Duration::from_micros(self.rng.random_range(0..3_000))
+        } else {
+            // The rest makes up for the bursts.
+            let longest = self.world.options.think * 2 * 100 / (100 - BURST_PERCENT);
+            self.rng.random_range(Duration::ZERO..=longest)
+        };
+        sleep(pause).await;
+    }
+
+    /// Makes one call and writes it down.
+    async fn perform(
+        &mut self,
+        node: usize,
+        key: KeyId,
+        action: Action,
+        level: Consistency,
+        size: usize,
+    ) -> Operation {
+        self.sequence += 1;
+        let is_atomic = self.world.plan.has(Load::Atomic)
+            && (key.0 < REGISTERS_BESIDE || !self.world.plan.has(Load::Registers));
+        let first_key = if is_atomic { 0 } else { self.world.plan.first_register() };
+        let level = self.world.options.level_on(KeyId(key.0 - first_key), action, level);
+        let write = WriteId { client: self.number, sequence: self.sequence, key };
+        if is_atomic {
+            let request = self.world.hearsay.lock().request(write, action, &mut self.rng);
+            return Box::pin(self.exchange(node, write, request, level, size)).await;
+        }
+        let connected = self.connect(node).await;
+        let start = self.world.journal.now();
+        let (via, answer) = match (connected, &self.session) {
+            (Ok(()), Some(session)) => {
+                (session.node, Box::pin(session.call(&session::Call { action, write, size, level })).await)
+            }
+            (Err(error), _) => (Some(node), Answer::Failed { maybe: false, error }),
+            (Ok(()), None) => unreachable!("connecting leaves a session"),
+        };
+        self.record(write, via, action, level, start, answer)
+    }
+
+    /// Connects to `node`, or to another one that is up if that fails.
+    pub(super) async fn connect(&mut self, node: usize) -> Result<(), String> {
+        if self.session.as_ref().is_some_and(|session| session.node.is_none_or(|at| at == node)) {
+            return Ok(());
+        }
+        if self.access != Access::Contact {
+            return self.connect_routed().await;
+        }
+        let mut target = node;
+        let mut last_error = String::new();
+        for _ in 0..CONNECTIONS_PER_CALL {
+            let address = self.world.cluster.client_address(target);
+            match Session::open(target, address, self.world.options.request_timeout).await {
+                Ok(session) => return self.adopt(session),
+                Err(error) => last_error = error.to_string(),
+            }
+            target = self.world.cluster.up().choose(&mut self.rng).copied().unwrap_or(node);
+        }
+        Err(last_error)
+    }
+
+    /// Makes a client that knows all nodes, and asks them in an order of its own.
+    async fn connect_routed(&mut self) -> Result<(), String> {
+        let Options { request_timeout, read_patience, .. } = self.world.options;
+        let cluster = &self.world.cluster;
+        let mut addresses: Vec<String> =
+            cluster.nodes().into_iter().map(|node| cluster.client_address(node)).collect();
+        addresses.shuffle(&mut self.rng);
+        let hedge_after = (self.access == Access::Hedged).then_some(read_patience);
+        let session = Session::route(&addresses, request_timeout, hedge_after, self.rng.random()).await;
+        self.adopt(session.map_err(|error| error.to_string())?)
+    }
+
+    fn adopt(&mut self, session: Session) -> Result<(), String> {
+        if self.world.plan.has(Load::HotKeys) && has_near_cache(self.number) {
+            session.enable_near_cache().map_err(|error| error.to_string())?;
+        }
+        self.session = Some(session.seeing(self.seen.as_ref()));
+        Ok(())
+    }
+
+    fn record(
+        &self,
+        write: WriteId,
+        via: Option<usize>,
+        action: Action,
+        level: Consistency,
+        start: SimTime,
+        answer: Answer,
+    ) -> Operation {
+        let WriteId { client, sequence, key } = write;
+        let end = self.world.journal.now();
+        let operation = Operation { client, sequence, via, key, action, level, start, end, answer };
+        self.world
+            .journal
+            .add(Entry::of(&operation, operation.to_string()), Event::Register(operation.clone()));
+        operation
+    }
+}
