@@ -415,8 +415,10 @@ pub const QUOTA_REPORT_LIFE: Duration = Duration::from_secs(5);
 /// Longest line of a memcached client. A `get` of more keys is taken in parts that are no longer.
 pub const MEMCACHED_LINE_BYTES: usize = 64 * 1024;
 /// A memcached client that sends on instead of reading is served until it has left so many bytes of replies unread.
+#[cfg(not(madsim))]
 pub(crate) const MEMCACHED_UNSENT_BYTES: usize = 4 * 1024 * 1024;
 /// It is served only while so much of `client_memory` is free, so it never crowds out a client that reads.
+#[cfg(not(madsim))]
 pub(crate) const MEMCACHED_AHEAD_ROOM_BYTES: usize = LEAST_BUFFER_BYTES / 2;
 /// Unused: memcached connections count in `client_memory`.
 pub const MEMCACHED_BUFFER_BYTES: usize = 256 * 1024 * 1024;
