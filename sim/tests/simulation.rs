@@ -12,7 +12,7 @@ use std::{env, fs, ops::Range};
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations amid drawn faults when they were last looked for, by `cargo sim run --seeds 1..500`.
-const RARE: &[u64] = &[48, 64, 68, 78, Queues.run(35)];
+const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
 /// Seeds in which messages waited for a link that had closed, or behind a batch that a silent stream had swallowed.
 const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
 /// Runs with atomic operations, which are a quarter as long.
