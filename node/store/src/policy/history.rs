@@ -39,6 +39,12 @@ impl History {
         self.cells.get_mut(cell).filter(|held| **held == mark).map(|held| *held = FREE).is_some()
     }
 
+    /// Whether the key is remembered.
+    pub(super) fn has(&self, hash: u64) -> bool {
+        let (cell, mark) = self.place(hash);
+        self.cells.get(cell) == Some(&mark)
+    }
+
     fn is_taken(&self, hash: u64) -> bool {
         self.cells.get(self.place(hash).0).is_some_and(|held| *held != FREE)
     }

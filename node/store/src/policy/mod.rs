@@ -9,6 +9,7 @@
 mod choice;
 mod history;
 mod lfu;
+mod losses;
 mod lru;
 mod random;
 mod s3_fifo;
@@ -40,6 +41,11 @@ pub(super) trait Policy: Send {
 
     /// A held value was used `times` times; of `seen`, the hits are the policy's to count.
     fn used(&mut self, entries: &mut Entries, at: Loc, hash: u64, times: u32, seen: &mut Uses);
+
+    /// A read has found no value.
+    fn missed(&mut self, hash: u64) {
+        let _ = hash;
+    }
 
     /// A value was added or lists have come to be too long: moves some between lists. `capacity` is for all values.
     fn settle(&mut self, entries: &mut Entries, capacity: u64);

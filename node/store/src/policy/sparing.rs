@@ -26,6 +26,10 @@ impl<P: Policy> Policy for Sparing<P> {
         }
     }
 
+    fn missed(&mut self, hash: u64) {
+        self.0.missed(hash);
+    }
+
     fn settle(&mut self, entries: &mut Entries, capacity: u64) {
         self.0.settle(entries, left(entries, capacity));
     }
