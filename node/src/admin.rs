@@ -173,6 +173,11 @@ pub trait ClusterInfo: Send + Sync + 'static {
         sizes[Keyspace::FIRST.index()] = KeyspaceSize { entries, expiring };
         sizes
     }
+    /// About which part of this node's values of a keyspace lies in these slots. `None` if they are spread evenly over all that it owns.
+    #[doc(hidden)]
+    fn share_of_slots(&self, _keyspace: Keyspace, _slots: &[u16]) -> Option<f64> {
+        None
+    }
     /// The keys that this node was asked for most in the last second, the hottest first.
     fn hot_keys(&self) -> Vec<HotKey>;
     /// Those keys of `reports` that this node treats as hot.

@@ -683,6 +683,10 @@ pub const REGION_SILENCE: Duration = Duration::from_secs(4);
 pub const REGION_ANSWER: Duration = Duration::from_secs(30);
 /// Vnodes that a node compares with other regions at once.
 pub const REGION_COMPARISONS: usize = 24;
+/// The popular keys a second that a node reports to other regions.
+pub(crate) const REGION_REPORTED_KEYS: usize = 4_096;
+/// The keys that are popular in other regions, and that a node waits to fetch again.
+pub(crate) const REGION_WANTED_KEYS: usize = 16_384;
 /// Keys that one request of a comparison asks for.
 pub const REGION_FETCHED_KEYS: usize = 256;
 /// How far the times of two regions may differ.

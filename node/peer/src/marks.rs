@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn every_intent_survives_and_no_number_of_a_client_passes_for_a_mark() {
         for kind in [AcceptKind::Store, AcceptKind::Stage, AcceptKind::Commit] {
-            for intent in [false, true].map(|is_finishing| Intent { kind, is_finishing }) {
+            for intent in [false, true].map(|is_finishing| Intent { kind, is_finishing, is_at_one: false }) {
                 let mut marked = Arc::unwrap_or_clone(intent.mark(&accept()));
                 assert_eq!((Intent::unmark(&mut marked), &marked), (intent, &*accept()));
             }

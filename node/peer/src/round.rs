@@ -11,6 +11,8 @@ pub struct Intent {
     pub kind: AcceptKind,
     /// They may be decided already, so they need no room in the store.
     pub is_finishing: bool,
+    /// No operation of the round has asked for a quorum, so a full cache keeps one copy of them. Only a batch tells that.
+    pub is_at_one: bool,
 }
 
 /// Where the entries of an [`Accept`] go.

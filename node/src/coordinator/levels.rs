@@ -80,7 +80,9 @@ impl Coordinator {
         now: UnixMillis,
     ) -> bool {
         match of_edits(view, key, options).miss {
-            Some(level) => level == Consistency::One,
+            Some(level) => {
+                level == Consistency::One && !self.replicas.local.defers_to_home(view, vnode, view.my_index())
+            }
             None => self.replicas.local.is_sure_of_misses(vnode, now),
         }
     }

@@ -8,7 +8,10 @@ use super::{
 use crate::{
     limits,
     metrics::Operation,
-    replica::{inspect_one, item},
+    replica::{
+        inspect_one, item,
+        owners::{Prospect, rank},
+    },
 };
 use shoal_commands::{
     Item, program,
@@ -223,7 +226,10 @@ impl Coordinator {
         let late =
             self.late_owners(&links, plan.vnode).unless(self.edited.has(view, key.as_bytes(), self.now()));
         let owners = plan.owners.iter().copied().filter(|owner| self.replicas.can_ask(view, *owner));
-        owners.min_by_key(|owner| (!view.is_ready(*owner), late.lateness(*owner, now)))
+        owners.min_by_key(|owner| {
+            let (lateness, is_near) = (late.lateness(*owner, now), links.is_near(*owner));
+            rank(view, *owner, Prospect { lateness, is_near, ..Prospect::default() })
+        })
     }
 
     /// Differs from query to query.

@@ -3,7 +3,7 @@
 //! A busy cache evicts a value that was written at ONE, and then drops its eviction record. Hints are bounded too, so nothing may be left
 //! to outrank the older value on the absent owner. Only the home of a vnode judges this, because it keeps new values longest.
 
-use crate::replica::{Replicas, home};
+use crate::replica::{Replicas, owners::home};
 use shoal_membership::ClusterView;
 use shoal_peer::message::{Doubt, TagRange};
 use shoal_proto::types::{NodeId, UnixMillis};

@@ -55,7 +55,7 @@ use shoal_membership::{
     },
 };
 use shoal_peer::message::{GetTierStats, Period, Symptoms, Troubles, Vitals};
-use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
+use shoal_proto::types::{DATABASES, Keyspace, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -325,6 +325,16 @@ impl ClusterInfo for NodeFacts {
 
     fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
         self.parts.local.store.keyspace_sizes()
+    }
+
+    fn share_of_slots(&self, keyspace: Keyspace, slots: &[u16]) -> Option<f64> {
+        let store = Some(&self.parts.local.store).filter(|store| store.lacks_evicted_values())?;
+        let vnodes = self.parts.cluster.view().record()?.table().vnodes();
+        let mut is_chosen = vec![false; vnodes.into()];
+        slots.iter().for_each(|slot| {
+            is_chosen[usize::from(shoal_membership::ring::vnode_of_slot(*slot, vnodes).0)] = true
+        });
+        store.share_of_values(keyspace, |vnode| is_chosen.get(usize::from(vnode.0)) == Some(&true))
     }
 
     fn hot_keys(&self) -> Vec<HotKey> {

@@ -32,6 +32,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How often per settle step a node looks for vnodes to compare.
 const LOOKS: u32 = 4;
+/// The pages of popular values that follow one comparison. More would delay the next.
+const REFETCHED_PAGES: usize = 2;
 
 /// One vnode and one other region. Each step is `None` if it failed; the next look begins anew.
 struct Comparison<'a> {
@@ -96,7 +98,33 @@ impl Comparison<'_> {
                 window.progress(&theirs.marks, RegionId::of(&self.regions.config.name)),
             );
         }
-        self.our_summary(window, marks).await.map(drop)
+        let ours = self.our_summary(window, marks).await?;
+        self.refetch_popular(&ours.marks, &theirs.marks, window.through).await
+    }
+
+    /// Fetches values again that are popular in the other region, and that this one has evicted. That region has `settled` so far.
+    ///
+    /// Owners take them like any late version: only if they have forgotten nothing that the other region had not received.
+    async fn refetch_popular(&self, ours: &RegionMarks, theirs: &RegionMarks, settled: Tag) -> Option<()> {
+        let (vnode, seen) = (self.owners.vnode, theirs.received_all());
+        // A region with clients of its own fills itself.
+        (ours.written <= ours.released && ours.written < theirs.written && ours.forgotten() <= seen)
+            .then_some(())?;
+        let mut wanted = &self.regions.replicas.local.vnodes.popularity.take_wanted(vnode)[..];
+        // A later edit may be undecided. An earlier value may have been replaced here by a write that was lost on its way.
+        let is_safe = |it: Version| !it.dead && it.stamp() <= settled && Some(it.tag) > ours.written;
+        for _ in 0..REFETCHED_PAGES {
+            let hashes = (!wanted.is_empty()).then(|| wanted.to_vec())?;
+            let asked = wire::Fetch { vnode: vnode.0.into(), hashes, max_bytes: limits::REBUILD_PAGE_BYTES };
+            let Body::Changes(answer) = self.paced(Body::Fetch(asked)).await? else { return None };
+            wanted = wanted.get(answer.answered.max(1) as usize..)?;
+            let mut changes = frames::decode(answer).ok()?;
+            changes.retain(|it| {
+                matches!(it, Change::Entry(_, entry) if is_safe(entry.rank())) && !transfer::is_reference(it)
+            });
+            self.import(changes, Arrival::Comparison { seen }).await?;
+        }
+        Some(())
     }
 
     fn question(&self, window: Window, marks: RegionMarks) -> Summarize {

@@ -29,8 +29,8 @@ impl Regions {
         }
     }
 
-    /// Tells of a sampled read, so that a region without clients does not evict what is only read.
-    pub(crate) fn note_read(&self, key: &Key) {
+    /// Tells of a popular key, so that a region without clients keeps it too.
+    pub(crate) fn note_popular(&self, key: &Key) {
         for link in self.links.iter().filter(|_| !self.keeps_value(key)) {
             link.enqueue(&Change::Used(key.clone()), self.started.elapsed());
         }

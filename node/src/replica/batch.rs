@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    store::{Seen, Sight, Stub},
+    store::{Purpose, Seen, Sight, Stub},
 };
 use shoal_commands::program::Call;
 use shoal_membership::ClusterView;
@@ -166,7 +166,8 @@ impl LocalReplica {
             let vouches = self.acceptor().vouches_for(vnode, &version);
             Held { version, votes, vouches, is_collection }
         };
-        self.store.see(vnode, key, now, |sight| {
+        let purpose = if with_hash { Purpose::Compare } else { Purpose::Serve };
+        self.store.see_for(purpose, (vnode, key), now, |sight| {
             let (answer, value) = match &sight {
                 Sight::Held(seen) if !self.is_gone(view, key, seen.tag()) => {
                     let (rank, value) = (seen.rank(), Some(seen).filter(|seen| seen.is_live()));
@@ -190,8 +191,10 @@ impl LocalReplica {
                     (if wanted == Wanted::Nothing { Answer::Held(held, &[]) } else { apart }, None)
                 }
                 Sight::Evicted(version) if !self.is_gone(view, key, version.tag) => {
-                    // Its tag does not tell such a version from older ones.
-                    match version.local_ballot().is_some() || is_expired_touch(version, now) {
+                    // Its tag does not tell such a version from older ones. A read of a string does not say whether it compares versions.
+                    let may_compare = with_hash || wanted == Wanted::String;
+                    match (may_compare && version.local_ballot().is_some()) || is_expired_touch(version, now)
+                    {
                         true => (Answer::Apart, None),
                         false => (nothing(Some(version.revision())), None),
                     }

@@ -340,7 +340,9 @@ impl LocalReplica {
             Err(stub) => (stub.version(), None),
             // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.
             Ok(Found::Ghost(ghost)) if ghost.local_ballot().is_some() || is_expired_touch(&ghost, now) => {
-                return ReadAnswer { votes, version: Some(ghost.expired()), ..ReadAnswer::default() };
+                // The tag beside an edit tells a read at ONE that it is only evicted.
+                let (version, ghost) = (Some(ghost.expired()), ghost.local_ballot().map(|_| ghost.tag));
+                return ReadAnswer { votes, version, ghost, ..ReadAnswer::default() };
             }
             Ok(Found::Ghost(ghost)) => {
                 return ReadAnswer { votes, ghost: Some(ghost.revision()), ..ReadAnswer::default() };

@@ -14,6 +14,7 @@
 //! `flush` and `listing` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
 //! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
+//! `owners` says which owners keep a key in a full cache, and which are asked first.
 //! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
 //! `lag` knows where this node's copy may lack an edit that it has coordinated, and `misses` where a second owner could have what it lacks.
 //! `doubts` keeps what owners have to learn of the requests that went on without them.
@@ -32,6 +33,7 @@ mod local;
 mod losses;
 mod misses;
 mod outcomes;
+pub(crate) mod owners;
 pub(crate) mod pacing;
 mod paxos;
 mod peers;
@@ -50,7 +52,7 @@ mod starts;
 mod transfer;
 mod vnodes;
 
-pub(crate) use crate::store::Found;
+pub(crate) use crate::store::{Found, Role};
 pub(crate) use batch::{OnFlash, Wanted};
 pub(crate) use doubts::pattern_of;
 pub use leases::Leases;
@@ -64,7 +66,6 @@ pub(crate) use paxos::{
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
-pub(crate) use popular::home;
 pub(crate) use query::{inspect_one, item};
 pub(crate) use regions::vnode_of_change;
 pub(crate) use repair::{PageWindow, digest_seed, walks};

@@ -1,14 +1,20 @@
 //! Keeps the keys that another owner reports as popular, and has those [refetched](super::refetch) that this node lacks.
 //! `crate::second_copies` sends such reports.
 
-use super::{LocalReplica, Replicas, local::owns, sole_hits::SoleHits};
+use super::{
+    LocalReplica, Replicas,
+    local::owns,
+    owners::{home, without_cold_keys},
+    sole_hits::SoleHits,
+};
 use crate::limits;
 use parking_lot::Mutex;
 use shoal_membership::ClusterView;
 use shoal_peer::message::{HashedKey, PopularKey, ReportHits};
-use shoal_proto::types::{NodeId, TierStats, Vnode};
+use shoal_proto::types::{NodeId, Owners, TierStats, Vnode};
 use std::{
     cmp::Reverse,
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -31,13 +37,15 @@ pub(crate) struct Popularity {
     pub(super) refetched: AtomicU64,
     pub(super) refetched_bytes: AtomicU64,
     pub(crate) sole_hits: Mutex<SoleHits>,
+    /// The keys that are popular in another region, and that this node lacks as their home.
+    wanted: Mutex<BTreeSet<HashedKey>>,
 }
 
 impl Popularity {
     pub(super) fn new() -> Self {
-        let (cluster_evicts, spent_until, refetched, refetched_bytes, sole_hits) = Default::default();
+        let (cluster_evicts, spent_until, refetched, refetched_bytes, sole_hits, wanted) = Default::default();
         let refetching = Arc::new(Semaphore::new(limits::REFETCHES));
-        Self { cluster_evicts, refetching, spent_until, refetched, refetched_bytes, sole_hits }
+        Self { cluster_evicts, refetching, spent_until, refetched, refetched_bytes, sole_hits, wanted }
     }
 
     pub(crate) fn note_eviction(&self) {
@@ -47,6 +55,24 @@ impl Popularity {
     /// How many values refetches have stored, and how many bytes they have brought.
     pub(crate) fn refetched(&self) -> (u64, u64) {
         (self.refetched.load(Relaxed), self.refetched_bytes.load(Relaxed))
+    }
+
+    /// Notes a key that another region should send again. Without room it displaces another, so that none stays for ever.
+    pub(super) fn want(&self, key: HashedKey) {
+        let mut wanted = self.wanted.lock();
+        if wanted.len() >= limits::REGION_WANTED_KEYS
+            && let Some(next) = wanted.range(key..).next().or(wanted.first()).copied()
+        {
+            wanted.remove(&next);
+        }
+        wanted.insert(key);
+    }
+
+    /// Takes out the hashes of some keys of `vnode` that another region should send again.
+    pub(crate) fn take_wanted(&self, vnode: Vnode) -> Vec<u64> {
+        let mut wanted = self.wanted.lock();
+        let of_vnode = wanted.extract_if((vnode, 0)..=(vnode, u64::MAX), |_| true);
+        of_vnode.take(limits::REGION_FETCHED_KEYS).map(|(_, hash)| hash).collect()
     }
 
     fn has_budget(&self, now: Instant) -> bool {
@@ -105,17 +131,23 @@ impl Replicas {
     }
 }
 
-/// The owner of `vnode` that keeps its cold keys: the first that is alive and ready.
-#[inline]
-pub(crate) fn home(view: &ClusterView, vnode: Vnode) -> Option<u16> {
-    view.owners(vnode).iter().copied().find(|owner| view.member(*owner).live && view.is_ready(*owner))
-}
-
 impl LocalReplica {
     /// Whether the store of some member lacks evicted values. Each such member tells every node that starts, also after its own restart.
     #[inline]
     pub(crate) fn cluster_evicts(&self) -> bool {
         self.vnodes.popularity.cluster_evicts.load(Relaxed) || self.store.lacks_evicted_values()
+    }
+
+    /// Whether `owner` may lack cold keys of `vnode` that the home has.
+    #[inline]
+    pub(crate) fn defers_to_home(&self, view: &ClusterView, vnode: Vnode, owner: Option<u16>) -> bool {
+        self.cluster_evicts() && home(view, vnode) != owner
+    }
+
+    /// The owners of `vnode` that may lack the cold keys which a quorum has written.
+    #[inline]
+    pub(crate) fn unlikely_holders(&self, view: &ClusterView, vnode: Vnode) -> Owners {
+        if self.cluster_evicts() { without_cold_keys(view, vnode) } else { Owners::new() }
     }
 
     /// Returns the keys that this node lacks, the most read first.

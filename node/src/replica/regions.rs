@@ -1,6 +1,6 @@
 //! This owner's part in what arrives from other regions.
 
-use super::LocalReplica;
+use super::{LocalReplica, owners::home};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Arrival, Change, Fence, Refusal, Trust, Vnode};
 
@@ -40,7 +40,16 @@ impl LocalReplica {
         match change {
             Change::Entry(key, entry) => self.tell_leases(vnode, || self.store.hash(key), &entry.rank()),
             Change::Invalidate(_, hash, version) => self.tell_leases(vnode, || *hash, version),
-            Change::Forget(..) | Change::Used(_) => {}
+            Change::Used(key) => {
+                let hash = self.store.hash(key);
+                if home(&view, vnode) == view.my_index()
+                    && self.store.lacks_evicted_values()
+                    && !self.store.holds(vnode, hash)
+                {
+                    self.vnodes.popularity.want((vnode, hash));
+                }
+            }
+            Change::Forget(..) => {}
         }
         // As after a write: a flush, a handover or a rebuild may have passed the key meanwhile.
         if let Change::Entry(key, entry) = change {

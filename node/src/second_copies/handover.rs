@@ -1,8 +1,11 @@
 //! Hands over all popular keys of a vnode when one of its owners goes or comes. Reports would reach only the keys that are read
 //! before the next owner goes.
 
-use super::{IDLE, owners};
-use crate::{limits, replica::Replicas};
+use super::{IDLE, partner};
+use crate::{
+    limits,
+    replica::{Replicas, owners},
+};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::message::{HandOverPopular, PeerError, PopularKey};
@@ -39,7 +42,7 @@ pub(super) async fn follow_owners(replicas: &Replicas) {
         for vnode in view.my_vnodes().into_iter().filter(|vnode| !done.contains_key(vnode)) {
             if !local.takes_part_in_refetch(&view, vnode) {
                 is_complete = false;
-            } else if let Some(partner) = view.my_index().and_then(|me| owners::partner(&view, vnode, me)) {
+            } else if let Some(partner) = partner(&view, vnode) {
                 due.entry(partner).or_default().push(vnode);
             }
         }
@@ -63,8 +66,7 @@ pub(crate) async fn before_stop(replicas: &Replicas) {
         return;
     }
     for vnode in view.my_vnodes() {
-        let home = owners::serving(&view, vnode).next();
-        let heirs = home.into_iter().chain(home.and_then(|home| owners::partner(&view, vnode, home)));
+        let heirs = owners::keepers(&view, owners::others_serving(&view, vnode));
         heirs.for_each(|heir| due.entry(heir).or_default().push(vnode));
     }
     let each = Vec::from_iter(due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, *heir, vnodes)));
@@ -105,7 +107,7 @@ async fn hand_over(
 /// Changes when another owner of `vnode` begins or ceases to serve it, or has lost its memory.
 fn fingerprint(view: &ClusterView, vnode: Vnode) -> u64 {
     let mut hasher = Xxh3Default::new();
-    for member in owners::serving(view, vnode).map(|owner| view.member(owner)) {
+    for member in owners::others_serving(view, vnode).map(|owner| view.member(owner)) {
         (member.node_id.as_str(), member.generation).hash(&mut hasher);
     }
     hasher.finish()

@@ -5,18 +5,25 @@
 //! an owner goes or comes                   -> handover: all popular keys of its vnodes, the same way
 //! ```
 //!
-//! `owners` chooses homes and partners. No message is sent until some member announces that it has evicted a value.
+//! `replica/owners.rs` chooses homes and partners. Other regions get the reports too. No member gets a message until some member announces that it has evicted a value.
 //! `docs/operate/MEMORY.md` has the promises.
 
 mod handover;
-mod owners;
 mod reports;
 
 pub(crate) use handover::before_stop;
 
-use crate::{metrics::Metrics, replica::Replicas};
+use crate::{
+    metrics::Metrics,
+    mutant,
+    region::Regions,
+    replica::{Replicas, owners},
+    runtime_config::RuntimeConfig,
+};
 use futures::future::{join_all, join4};
+use shoal_membership::ClusterView;
 use shoal_peer::message::{AnnounceEviction, PeerError};
+use shoal_proto::types::{Consistency, Version, Vnode};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -26,12 +33,22 @@ const IDLE: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Works until `shutdown`.
-pub(crate) async fn run(replicas: Replicas, metrics: Arc<Metrics>, shutdown: CancellationToken) {
-    let replicas = &replicas;
+pub(crate) async fn run(
+    replicas: Replicas,
+    regions: Option<Arc<Regions>>,
+    live: Arc<RuntimeConfig>,
+    metrics: Arc<Metrics>,
+    shutdown: CancellationToken,
+) {
+    let (replicas, cluster) = (&replicas, replicas.local.cluster.clone());
+    replicas
+        .local
+        .store
+        .follow_default_levels(move |key, version| takes_quorum(&cluster.glance(), &live, key, version));
     let work = join4(
-        follow_homes(replicas),
+        follow_roles(replicas),
         announce_eviction(replicas),
-        reports::send_each(replicas, &metrics),
+        reports::send_each(replicas, regions.as_deref(), &metrics),
         replicas.peers.cores.in_background(handover::follow_owners(replicas)),
     );
     tokio::select! {
@@ -41,13 +58,28 @@ pub(crate) async fn run(replicas: Replicas, metrics: Arc<Metrics>, shutdown: Can
     }
 }
 
-/// Tells the store which of its copies are extra.
-async fn follow_homes(Replicas { local, .. }: &Replicas) {
+/// Whether a request that names no level takes a quorum to make such a `version` of `key`.
+fn takes_quorum(view: &ClusterView, live: &RuntimeConfig, key: &[u8], version: &Version) -> bool {
+    let Some(settings) = view.record().map(|record| record.settings()) else { return true };
+    let level = match version.ballot() {
+        Some(_) => settings.edit_levels_of(key).edit.unwrap_or(Consistency::Quorum),
+        None => settings.level_of(key, |levels| levels.write).unwrap_or_else(|| live.write_consistency()),
+    };
+    level != Consistency::One
+}
+
+/// The owner that is told of the keys which are popular here.
+fn partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
+    owners::own_partner(view, vnode).filter(|_| !mutant::active("keep_hits_to_itself"))
+}
+
+/// Tells the store which cold keys it keeps.
+async fn follow_roles(Replicas { local, .. }: &Replicas) {
     let mut views = local.cluster.subscribe();
     loop {
         let view = views.borrow_and_update().clone();
-        if view.members().len() > 1 && view.my_index().is_some() {
-            local.store.share_keys(|vnode| owners::has_other_home(&view, vnode));
+        if let Some(me) = view.my_index().filter(|_| view.members().len() > 1 || local.store.has_regions()) {
+            local.store.share_keys(|vnode| owners::role(&view, vnode, me));
         }
         if views.changed().await.is_err() {
             return;

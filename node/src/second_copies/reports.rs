@@ -1,7 +1,13 @@
-//! Reports the keys that become popular here to their partners, and asks the other owners about a sample of all hits.
+//! Reports the keys that become popular here to their partners and to other regions, and asks the other owners about a sample of all hits.
 
-use super::{IDLE, TIMEOUT, owners};
-use crate::{limits, metrics::Metrics, replica::Replicas, store::Hits};
+use super::{IDLE, TIMEOUT, partner};
+use crate::{
+    limits,
+    metrics::Metrics,
+    region::Regions,
+    replica::{Replicas, owners},
+    store::{Hits, Store},
+};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::message::{HashedKey, PopularKey, ReportHits};
@@ -15,25 +21,37 @@ use tokio::time::{Instant, sleep};
 /// The pause for each report, so that a node sends as few in a large cluster as in a small one.
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub(super) async fn send_each(replicas: &Replicas, metrics: &Metrics) {
+pub(super) async fn send_each(replicas: &Replicas, regions: Option<&Regions>, metrics: &Metrics) {
     let (store, popularity) = (&replicas.local.store, &replicas.local.vnodes.popularity);
-    while !replicas.local.cluster_evicts() {
+    // Another region may have less memory than this one.
+    while regions.is_none() && !replicas.local.cluster_evicts() {
         replicas.peers.cores.ticks.next(IDLE).await;
     }
     let (mut counted_at, mut counted) = (Instant::now(), metrics.requests.hits());
     loop {
         let (hits, now, coordinated) = (store.take_hits().await, Instant::now(), metrics.requests.hits());
-        popularity.sole_hits.lock().advance(
-            now - counted_at,
-            coordinated.saturating_sub(counted),
-            hits.served,
-        );
+        let (elapsed, new) = (now - counted_at, coordinated.saturating_sub(counted));
         (counted_at, counted) = (now, coordinated);
+        regions.iter().for_each(|regions| tell_regions(regions, store, &hits, elapsed));
+        if !replicas.local.cluster_evicts() {
+            replicas.peers.cores.ticks.next(IDLE).await;
+            continue;
+        }
+        popularity.sole_hits.lock().advance(elapsed, new, hits.served);
         match send(replicas, hits).await {
             0 => replicas.peers.cores.ticks.next(IDLE).await,
             sent => sleep(PAUSE * sent).await,
         }
     }
+}
+
+/// Reports as many keys as the time that has `elapsed` allows. The others are reported again if they stay popular.
+fn tell_regions(regions: &Regions, store: &Store, hits: &Hits, elapsed: Duration) {
+    let allowed = (elapsed.as_secs_f64().min(1.0) * limits::REGION_REPORTED_KEYS as f64) as usize;
+    let keys = BTreeSet::from_iter(hits.popular.iter().map(|(key, _)| *key));
+    let step = keys.len().div_ceil(allowed.max(1)).max(1);
+    let keys = keys.into_iter().step_by(step).filter_map(|(vnode, hash)| store.key_of(vnode, hash));
+    keys.for_each(|key| regions.note_popular(&key));
 }
 
 /// Returns how many reports it has sent.
@@ -63,19 +81,18 @@ fn reports(
     sampled: &[HashedKey],
 ) -> BTreeMap<u16, ReportHits> {
     let (mut reports, empty) = (BTreeMap::new(), || ReportHits { popular: Vec::new(), sampled: Vec::new() });
-    let Some(me) = view.my_index() else { return reports };
     if popular.len() > limits::REPORTED_KEYS {
         popular.sort_by_key(|(_, hits)| Reverse(*hits));
     }
     for (key, hits) in popular {
-        let Some(partner) = owners::partner(view, key.0, me) else { continue };
+        let Some(partner) = partner(view, key.0) else { continue };
         let ReportHits { popular, .. } = reports.entry(partner).or_insert_with(empty);
         if popular.len() < limits::REPORTED_KEYS {
             popular.push(PopularKey { key, hits });
         }
     }
     for key in sampled {
-        owners::serving(view, key.0)
+        owners::others_serving(view, key.0)
             .for_each(|owner| reports.entry(owner).or_insert_with(empty).sampled.push(*key));
     }
     reports

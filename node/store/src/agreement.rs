@@ -7,6 +7,7 @@ use crate::{
     occupancy::Occupancy,
     policy::Spared,
     regions,
+    roles::Roles,
     watermarks::Marks,
 };
 use shoal_proto::types::{Key, Tag, UnixMillis, Vnode, WriterId};
@@ -33,17 +34,14 @@ pub(crate) struct Agreement {
     evicts_shared_keys: AtomicBool,
     /// See [`Store::is_whole`].
     has_gaps: AtomicBool,
-    /// By vnode, whether another owner keeps its cold keys.
-    other_homes: Box<[AtomicBool]>,
+    pub(crate) roles: Roles,
 }
 
 impl Agreement {
     pub(crate) fn new(vnodes: u16, shard_bits: u32, digests: Digests) -> Self {
         let (crowded_shards, shards_full_of_locks, doubts, evicts_shared_keys, has_gaps) = Default::default();
-        let (marks, other_homes) =
-            (Marks::new(vnodes), (0..vnodes).map(|_| AtomicBool::new(false)).collect());
         Self {
-            marks,
+            marks: Marks::new(vnodes),
             digests,
             occupancy: Occupancy::new(vnodes, shard_bits),
             retention: OnceLock::new(),
@@ -52,20 +50,13 @@ impl Agreement {
             doubts,
             evicts_shared_keys,
             has_gaps,
-            other_homes,
+            roles: Roles::new(vnodes),
         }
     }
 
-    pub(crate) fn set_homes(&self, has_other_home: impl Fn(Vnode) -> bool) {
-        self.other_homes
-            .iter()
-            .zip(0..)
-            .for_each(|(flag, vnode)| flag.store(has_other_home(Vnode(vnode)), Relaxed));
-    }
-
     #[inline]
-    pub(crate) fn has_other_home(&self, vnode: Vnode) -> bool {
-        self.other_homes.get(usize::from(vnode.0)).is_some_and(|flag| flag.load(Relaxed))
+    pub(crate) fn evicts_shared_keys(&self) -> bool {
+        self.evicts_shared_keys.load(Relaxed)
     }
 
     #[inline]
@@ -153,7 +144,7 @@ impl Store {
     /// Whether it has run out of memory since it [shares its keys](Self::share_keys).
     #[doc(hidden)]
     pub fn evicts_shared_keys(&self) -> bool {
-        self.agreement.evicts_shared_keys.load(Relaxed)
+        self.agreement.evicts_shared_keys()
     }
 
     /// Whether [`Self::admits_lock`] may refuse one. It waits for no shard.

@@ -1,10 +1,10 @@
 //! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/copies.rs` has the rules.
 
 use crate::{
-    Store,
+    Role, Store,
     shards::{Chore, VISITED_AT_ONCE},
 };
-use shoal_proto::types::{Version, Vnode};
+use shoal_proto::types::{Key, Keyspace, Version, Vnode};
 use tokio::task::yield_now;
 
 /// What clients have lately found in a store.
@@ -20,13 +20,41 @@ pub struct Hits {
 
 #[doc(hidden)]
 impl Store {
-    /// Tells the store that its keys have other owners too, and for which vnodes one of those is the home. It does
+    /// Tells the store that its keys have other owners too, and its role in each vnode. It does
     /// nothing unless the policy evicts by use.
-    pub fn share_keys(&self, has_other_home: impl Fn(Vnode) -> bool) {
+    pub fn share_keys(&self, role: impl Fn(Vnode) -> Role) {
         let Some(lists) = self.layout.policy.copy_lists() else { return };
-        self.agreement.set_homes(has_other_home);
+        self.agreement.roles.set(role);
         self.shares_keys
             .get_or_init(|| self.shards.lock_each().for_each(|mut shard| shard.share_keys(lists)));
+    }
+
+    /// Tells the store whether a version of a key `takes_quorum` by default. That decides on the copies that arrive without a level.
+    /// It runs under a shard's lock.
+    pub fn follow_default_levels(
+        &self,
+        takes_quorum: impl Fn(&[u8], &Version) -> bool + Send + Sync + 'static,
+    ) {
+        self.agreement.roles.default_levels.get_or_init(|| Box::new(takes_quorum));
+    }
+
+    /// Notes that a quorum has written the value with this hash, which has arrived without its level.
+    pub fn note_quorum(&self, vnode: Vnode, hash: u64) {
+        self.lock_shard(hash).note_quorum(vnode, hash);
+    }
+
+    /// About which part of the values of `keyspace` lies in the `chosen` vnodes; `None` if a sample has too few to tell.
+    /// A full store holds more keys of a vnode whose home it is than of any other.
+    #[must_use]
+    pub fn share_of_values(&self, keyspace: Keyspace, chosen: impl Fn(Vnode) -> bool) -> Option<f64> {
+        // Each shard has its part of every vnode.
+        self.shards.look(0).share_of_values(keyspace, chosen)
+    }
+
+    /// The key of the value with this hash.
+    #[must_use]
+    pub fn key_of(&self, vnode: Vnode, hash: u64) -> Option<Key> {
+        self.shards.look(self.shard_number(hash)).key_of(vnode, hash)
     }
 
     /// The hits since the last call. The store collects them from the first call on.

@@ -42,12 +42,14 @@ pub(super) struct New<'a> {
     pub(super) body: Option<&'a Body<'a>>,
     /// The policy never evicts such a value.
     pub(super) is_spared: bool,
+    /// Other owners keep such a value when memory is short.
+    pub(super) is_extra: bool,
 }
 
 impl<'a> New<'a> {
     /// A tombstone or an eviction record.
     pub(super) fn without_value(hash: u64, fields: Fields, key: &'a [u8]) -> Self {
-        Self { hash, fields, key, body: None, is_spared: false }
+        Self { hash, fields, key, body: None, is_spared: false, is_extra: false }
     }
 
     #[inline]

@@ -59,7 +59,7 @@ pub(crate) const GUARDED_PERCENT_FOR_DELETIONS: u64 = 75;
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 /// After so many settle steps without a comparison, a dropped eviction record counts as a gap.
 pub const REGION_OVERDUE_STEPS: u32 = 6;
-/// The uses that one sampled read counts for in other regions.
+/// Unused: regions tell each other of popular keys, and sample no reads.
 pub const REGION_SAMPLE_USES: u32 = 4;
 /// Strings from this length on are compressed.
 pub(crate) const COMPRESSED_BYTES: usize = 1024;

@@ -3,6 +3,15 @@
 use crate::{Found, Seen, Sight, Store, Stub, shard::Place};
 use shoal_proto::types::{Entry, Key, UnixMillis, Vnode};
 
+/// Why an owner is asked for a key on behalf of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Its copy answers the client.
+    Serve,
+    /// Its version is compared with those of other owners. That is no reason to keep an extra copy.
+    Compare,
+}
+
 impl Store {
     /// Looks `key` up for a user, which counts as a use of the key and as a hit or a miss. An expired value is its
     /// tombstone.
@@ -14,9 +23,21 @@ impl Store {
     /// The same, or the stub of a value on flash, which counts at [`Store::read_loaded`].
     #[doc(hidden)]
     pub fn try_read(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Result<Found, Stub> {
+        self.try_read_for(Purpose::Serve, vnode, key, now)
+    }
+
+    /// [`Store::try_read`] for any purpose.
+    #[doc(hidden)]
+    pub fn try_read_for(
+        &self,
+        purpose: Purpose,
+        vnode: Vnode,
+        key: &Key,
+        now: UnixMillis,
+    ) -> Result<Found, Stub> {
         let place = self.place(vnode, key);
         let mut shard = self.lock_shard(place.hash);
-        let found = shard.read(place, now);
+        let found = shard.read(place, purpose, now);
         self.steer(&mut shard);
         found
     }
@@ -80,9 +101,22 @@ impl Store {
     #[doc(hidden)]
     #[inline]
     pub fn see(&self, vnode: Vnode, key: &[u8], now: UnixMillis, visit: impl FnOnce(Sight<'_>) -> bool) {
+        self.see_for(Purpose::Serve, (vnode, key), now, visit);
+    }
+
+    /// [`Store::see`] for any purpose.
+    #[doc(hidden)]
+    #[inline]
+    pub fn see_for(
+        &self,
+        purpose: Purpose,
+        (vnode, key): (Vnode, &[u8]),
+        now: UnixMillis,
+        visit: impl FnOnce(Sight<'_>) -> bool,
+    ) {
         let place = Place { vnode, hash: self.hash_of(key), key };
         let mut shard = self.lock_shard(place.hash);
-        shard.see(place, now, visit);
+        shard.see(place, purpose, now, visit);
         self.steer(&mut shard);
     }
 

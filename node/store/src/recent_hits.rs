@@ -12,7 +12,7 @@
 use prefetch_index::prefetch_index;
 
 /// The hits that make a key popular.
-const POPULAR_HITS: u8 = 2;
+pub(crate) const POPULAR_HITS: u8 = 2;
 const MAX_HITS: u8 = 15;
 /// Reads are even while they find less than so many times the earlier hits that reads of random values would.
 const EVEN_RATIO: u64 = 2;
@@ -21,7 +21,7 @@ const PERIODS: u8 = 3;
 /// A period ends once this part of the values has been marked...
 const MARKED_PERCENT: u64 = 20;
 /// ...or after so many hits and evictions for each value.
-const EVENTS_PER_VALUE: u64 = 8;
+pub(crate) const EVENTS_PER_VALUE: u64 = 8;
 /// A shard with few large values would otherwise end a period with each mark.
 const FEWEST_VALUES: u64 = 256;
 const WAYS: usize = 4;
@@ -130,6 +130,12 @@ impl RecentHits {
         (periods < PERIODS && hits >= self.skew.bar(self.values)).then_some(hits)
     }
 
+    /// The hits of a key, if it has had all that can be counted and is due to be [marked](Self::mark).
+    #[inline]
+    pub(crate) fn of_hot(&self, hash: u64) -> Option<u8> {
+        self.find(hash).filter(|cell| cell.periods() < PERIODS && cell.hits() == MAX_HITS).map(Cell::hits)
+    }
+
     /// Marks a key that has just had the last of so many `hits`.
     pub(crate) fn mark(&mut self, hash: u64, hits: u8) {
         if self.cell(hash).periods() < PERIODS {
@@ -147,8 +153,12 @@ impl RecentHits {
     /// The hits of a key, if it is popular.
     #[inline]
     pub(crate) fn of_popular(&self, hash: u64) -> Option<u8> {
-        let cell = self.rows[self.row(hash)].iter().find(|cell| cell.check() == check(hash))?;
-        (cell.periods() > 0).then_some(cell.hits())
+        self.find(hash).filter(|cell| cell.periods() > 0).map(Cell::hits)
+    }
+
+    #[inline]
+    fn find(&self, hash: u64) -> Option<Cell> {
+        self.rows[self.row(hash)].iter().copied().find(|cell| cell.check() == check(hash))
     }
 
     /// Lets the time of so many hits or evictions pass.

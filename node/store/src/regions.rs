@@ -181,7 +181,10 @@ impl Store {
             Change::Forget(_, hash, version) => {
                 self.lock_shard(*hash).evict_through(vnode, *hash, version.tag, now)
             }
-            Change::Used(key) => self.used_elsewhere(vnode, key, limits::REGION_SAMPLE_USES, now),
+            Change::Used(key) => {
+                let place = self.place(vnode, key);
+                self.lock_shard(place.hash).note_popular_elsewhere(place, now);
+            }
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ mod copies;
 mod doubts;
 mod edited;
 mod eviction_records;
+mod hits;
 mod imports;
 mod keyspaces;
 mod listing;
@@ -23,7 +24,7 @@ pub(super) use cooling::Due;
 pub use seen::{Seen, Sight};
 
 use super::{
-    Agreement, Found, Holders, MemoryPolicy, PutOutcome, TierStats,
+    Agreement, Found, Holders, MemoryPolicy, Purpose, PutOutcome, Role, TierStats,
     agenda::Moment,
     arena::Loc,
     body::{Body, Form},
@@ -148,6 +149,8 @@ pub(super) struct Shard {
     beyond: u64,
     cooling: Cooling,
     flash: Option<Arc<Flash>>,
+    /// Flash counts as full until its log has reached this position.
+    flash_full_until: u64,
     /// Values on flash that were read once.
     read_from_flash: FirstReads,
     edited: Edited,
@@ -198,6 +201,7 @@ impl Shard {
             beyond: 0,
             cooling: Cooling::default(),
             flash: None,
+            flash_full_until: 0,
             read_from_flash: FirstReads::default(),
             edited: Edited::default(),
             refetches: Refetches::default(),
@@ -207,16 +211,31 @@ impl Shard {
     }
 
     /// A user's read, which counts as a use, and as a hit or a miss. A stub counts when its value is loaded.
-    pub(super) fn read(&mut self, place: Place<'_>, now: UnixMillis) -> Result<Found, Stub> {
+    pub(super) fn read(
+        &mut self,
+        place: Place<'_>,
+        purpose: Purpose,
+        now: UnixMillis,
+    ) -> Result<Found, Stub> {
         let at = self.find(place, now);
-        self.found(place, at).inspect(|_| self.count_read(place, at, now))
+        self.found(place, at).inspect(|_| self.count_read(place, at, purpose, now))
     }
 
     #[inline]
-    fn count_read(&mut self, place: Place<'_>, found: Option<Loc>, now: UnixMillis) {
+    fn count_read(&mut self, place: Place<'_>, found: Option<Loc>, purpose: Purpose, now: UnixMillis) {
         match found.filter(|at| self.is_live(*at)) {
+            Some(at) if purpose == Purpose::Compare && self.is_dispensable(at) => {
+                self.hits += 1;
+                self.read_times.note(place.hash, now);
+            }
             Some(at) => self.count_hit(at, place.hash, now),
-            None => self.counters.misses += 1,
+            None => {
+                self.counters.misses += 1;
+                // The other owners miss many keys that the cluster still holds.
+                if found.is_none() && self.agreement.roles.of(place.vnode) == Role::Home {
+                    self.policy.missed(place.hash);
+                }
+            }
         }
     }
 
@@ -225,7 +244,7 @@ impl Shard {
     fn count_hit(&mut self, at: Loc, hash: u64, now: UnixMillis) {
         self.hits += 1;
         self.read_times.note(hash, now);
-        self.count_for_owners(at, hash);
+        self.count_for_owners(at, hash, now);
         self.note_use(at, hash, 1);
         if record::is_cold(self.entries.head(at)) {
             self.note_compressed_hit(at, hash, now);
@@ -250,7 +269,13 @@ impl Shard {
 
     /// Passes what is held to `visit` in place. It counts as a user's read if `visit` returns true.
     #[inline]
-    pub(super) fn see(&mut self, place: Place<'_>, now: UnixMillis, visit: impl FnOnce(Sight<'_>) -> bool) {
+    pub(super) fn see(
+        &mut self,
+        place: Place<'_>,
+        purpose: Purpose,
+        now: UnixMillis,
+        visit: impl FnOnce(Sight<'_>) -> bool,
+    ) {
         let (found, expanded) = (self.find(place, now), &OnceLock::new());
         let sight = match found {
             Some(at) => match self.stub(at) {
@@ -260,7 +285,7 @@ impl Shard {
             None => self.eviction_record(place).map_or(Sight::Nothing, Sight::Evicted),
         };
         if visit(sight) && !found.is_some_and(|at| self.is_stub(at)) {
-            self.count_read(place, found, now);
+            self.count_read(place, found, purpose, now);
         }
     }
 
@@ -297,10 +322,18 @@ impl Shard {
         self.policy.used(&mut self.entries, at, hash, times, &mut self.seen);
     }
 
+    /// Reports a use that every owner sees, and that therefore makes no extra copy worth keeping.
+    #[inline]
+    fn note_shared_use(&mut self, at: Loc, hash: u64, times: u32) {
+        if !self.is_stub(at) && !self.is_dispensable(at) {
+            self.note_use(at, hash, times);
+        }
+    }
+
     /// Counts reads of the key that others have served as use.
     pub(super) fn used_elsewhere(&mut self, place: Place<'_>, times: u32, now: UnixMillis) {
-        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at) && !self.is_stub(*at)) {
-            self.note_use(at, place.hash, times);
+        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at)) {
+            self.note_shared_use(at, place.hash, times);
         }
     }
 
@@ -340,6 +373,7 @@ impl Shard {
         self.refetches.cancel(place.hash);
         let is_late =
             cause != Cause::Rebuild && self.refetches.has_overtaken(place.hash, entry.rank().stamp());
+        let is_extra = self.is_extra(place, entry, found, (cause, holders));
         let holders = if is_late { Holders::Quorum } else { holders };
         let is_guarded = self.guard(place.vnode, known, &entry.rank(), holders);
         if let Some(at) = found {
@@ -349,7 +383,7 @@ impl Shard {
                     return PutOutcome::Superseded { by, was_live };
                 }
                 Ordering::Equal => {
-                    if was_live && cause == Cause::User && !self.is_stub(at) {
+                    if was_live && cause == Cause::User && !is_extra && !self.is_stub(at) {
                         self.note_use(at, place.hash, 1);
                     }
                     return PutOutcome::Unchanged { was_live };
@@ -382,7 +416,7 @@ impl Shard {
         }
         let body = Some(body).filter(|_| entry.value().is_some());
         let is_spared = self.spared.includes(entry) || self.spares_lock(entry, found);
-        let new = new(place, entry.rank(), body, is_spared, is_guarded, now);
+        let new = New { is_extra, ..new(place, entry.rank(), body, is_spared, is_guarded, now) };
         if let Some(refused) = self.crowded_out(&new, known, cause) {
             return refused;
         }
@@ -416,6 +450,9 @@ impl Shard {
         self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));
         self.edited.note(place.hash, cause == Cause::User && entry.rank().ballot().is_some());
         self.earn_reprieve(entry.value());
+        if let Some(copies) = self.copies.as_mut().filter(|_| cause == Cause::User && !was_live) {
+            copies.bursts.begin(place.hash, now);
+        }
         let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;
         if !is_overwritten || self.values().bytes > self.capacity() {
             self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
@@ -622,7 +659,8 @@ impl Shard {
     /// Bytes of everything.
     fn used(&self) -> u64 {
         let tables = self.read_times.bytes() + self.cooling.bytes() + self.read_from_flash.bytes();
-        let for_copies = self.copies.as_ref().map_or(0, |it| it.recent.bytes()) + self.refetches.bytes();
+        let for_copies = self.copies.as_ref().map_or(0, |it| it.recent.bytes() + it.bursts.bytes())
+            + self.refetches.bytes();
         self.entries.bytes() + self.policy.bytes() + tables + for_copies + self.census.bytes() + self.fixed
     }
 
@@ -708,11 +746,7 @@ impl Shard {
         let list = match new.fields.kind {
             Kind::Value if new.is_spared => SPARED,
             Kind::Value if new.form() == Form::Stub => STUBS,
-            Kind::Value if let Some(list) = self.list_of_copy(new, cause) => list,
-            Kind::Value => {
-                self.seen.requests += u64::from(cause == Cause::User);
-                self.policy.list_of_new(new.hash, cause == Cause::User)
-            }
+            Kind::Value => self.list_of_value(new, cause),
             Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => self.list_of_tombstone(&new.fields),
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
@@ -743,12 +777,11 @@ impl Shard {
                 self.entries.move_first(at, list);
             }
         } else if new.is_spared != (self.entries.list(at) == SPARED) {
-            let list =
-                if new.is_spared { SPARED } else { self.policy.list_of_new(new.hash, cause == Cause::User) };
+            let list = if new.is_spared { SPARED } else { self.list_of_value(new, cause) };
             self.entries.set_uses(at, 0);
             self.entries.move_first(at, list);
-        } else if cause == Cause::User {
-            self.note_use(at, new.hash, 1);
+        } else {
+            self.note_overwritten(at, new, cause);
         }
         if let Some(old) = old {
             self.entries.free(old);
@@ -866,7 +899,7 @@ fn new<'a>(
         key_len: place.key.len(),
         value_len: body.map_or(0, Body::len),
     };
-    New { hash: place.hash, fields, key: place.key, body, is_spared }
+    New { hash: place.hash, fields, key: place.key, body, is_spared, is_extra: false }
 }
 
 #[cfg(test)]

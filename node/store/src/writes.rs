@@ -106,7 +106,7 @@ impl Store {
     }
 
     /// Stores a user's change of expiry without copying the value, with the effect that a put of `version` would have. It takes only
-    /// the next change of a plain string whose expiry was changed before. False if it has changed nothing.
+    /// the next change of a plain string whose expiry was changed before, or that this owner has evicted. False if it has changed nothing.
     #[doc(hidden)]
     pub fn renew(
         &self,

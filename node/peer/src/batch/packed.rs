@@ -168,6 +168,10 @@ enums! {
     TransactionState { Cleared, Staged, Committed }
 }
 
+packed!(for Intent, |it, bytes| (it.kind, it.is_finishing).pack(bytes), |source| {
+    Some(Self { kind: source.next()?, is_finishing: source.next()?, is_at_one: false })
+});
+
 numbers!(u8, u16, u32, u64, i64, u128);
 
 structs! {
@@ -176,7 +180,6 @@ structs! {
     EditBallot { tag, floor }
     Prepare { vnode, ballot, keys, operations, issued }
     Promise { votes, copies, receipts, horizon, guessed, rival, transaction, unfinished }
-    Intent { kind, is_finishing }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }

@@ -7,6 +7,8 @@
 //! body     length:u32 (vnode:u16 key_length:u32 key)... message (fence message)...
 //! answer   one for all messages, or a kind for each
 //! ```
+//!
+//! An accept [at ONE](Intent::is_at_one) shares no operation. It has one byte in the place of further heads, which 0.1.4 ignores.
 
 use super::{
     Action, Answer, AnswersMut, Guess, Op, Ops, Packed as _, Phase, Source, Unread,
@@ -16,6 +18,9 @@ use super::{
 use crate::round::{Intent, Promise, RoundAnswer};
 use shoal_proto::types::{Accept, Key, Prepare, Refusal, Vnode};
 use std::{iter, sync::Arc};
+
+/// Stands for the further heads of an accept at ONE. It is too short to be one.
+const AT_ONE: &[u8] = &[1];
 
 /// Packed messages of rounds, or a packed promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,6 +104,11 @@ impl<'a> RoundMessage<'a> {
         bytes: &mut Vec<u8>,
     ) {
         counted(bytes, |bytes| {
+            let mut each = messages.clone();
+            if let (Some(Self::Accept(_, Intent { is_at_one: true, .. })), None) = (each.next(), each.next())
+            {
+                bytes.extend_from_slice(AT_ONE);
+            }
             for (vnode, key) in messages.clone().skip(1).map(Self::head) {
                 vnode.pack(bytes);
                 counted(bytes, |bytes| bytes.extend_from_slice(key));
@@ -167,7 +177,8 @@ impl<'a> Rounds<'a> {
     pub fn next_accept(&mut self) -> Option<(u64, &Accept, Intent)> {
         let (vnode, key, fence) = self.next_head()?;
         let accept = self.reader.accept((vnode, &key), self.accept.take())?;
-        Some((fence, self.accept.insert(accept), self.reader.source.next()?))
+        let intent = Intent { is_at_one: self.heads.further == AT_ONE, ..self.reader.source.next()? };
+        Some((fence, self.accept.insert(accept), intent))
     }
 
     #[inline]

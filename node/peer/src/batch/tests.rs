@@ -232,7 +232,7 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
     edits_travel(&Edits { accept: accept.clone(), previous: Some(tag), follows: Some(Tag::FIRST) });
     let accept = Arc::new(accept);
     for kind in [AcceptKind::Store, AcceptKind::Stage, AcceptKind::Commit] {
-        travels(Intent { kind, is_finishing: true });
+        travels(Intent { kind, is_finishing: true, is_at_one: false });
     }
     for state in [TransactionState::Cleared, TransactionState::Staged, TransactionState::Committed] {
         travels(state);

@@ -115,6 +115,7 @@ fn samples() -> Vec<(Request, Reply)> {
             FindExtraCopies { vnode: Vnode(1), versions: vec![(2, refetched.entry.rank())] }.into(),
             Reply::FindExtraCopies(vec![true]),
         ),
+        (NoteQuorum { key: (Vnode(3), 7) }.into(), Reply::NoteQuorum(())),
         (LacksEvicted.into(), Reply::LacksEvicted(true)),
         (KeepDoubt { doubt: doubt.clone() }.into(), Reply::KeepDoubt(())),
         (GetDoubts { owner: doubt.owner.clone() }.into(), Reply::GetDoubts(vec![doubt])),

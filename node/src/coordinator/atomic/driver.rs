@@ -664,6 +664,8 @@ impl Driver {
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
             slow,
+            unlikely: self.leader.replicas.local.unlikely_holders(view, batch.vnode),
+            is_at_one: waiting.iter().all(|it| it.is_at_one),
             goal,
             me,
             origins,

@@ -159,7 +159,15 @@ impl Evidence {
             copy.filter(is_newest)
                 .is_some_and(|copy| (copy.is_accepted || !is_edit) && (copy.version.dead || !needs_tombstone))
         };
-        let is_on_quorum = self.goal.is_met(holds) && self.must_hold.is_none_or(holds);
+        let has_evicted_edit = |owner| {
+            is_edit
+                && self
+                    .promise(owner)
+                    .and_then(|it| it.copies[place].as_ref())
+                    .is_some_and(|it| it.is_evicted)
+        };
+        let is_on_quorum =
+            self.goal.is_met(holds) && self.must_hold.is_none_or(|it| holds(it) && !has_evicted_edit(it));
         let is_settled = Some(newest.stamp()) <= self.ballot.floor && !needs_tombstone;
         let may_spread = !(is_edit || (is_imported && is_evicted) || mutant::active("build_on_minority"));
         // An owner with more room may still hold an evicted edit.

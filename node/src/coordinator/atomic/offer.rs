@@ -44,6 +44,11 @@ impl Offer {
         Self { intent: Intent { is_finishing: true, ..self.intent }, ..self }
     }
 
+    /// See [`Intent::is_at_one`].
+    pub(super) fn at_one(self, is_at_one: bool) -> Self {
+        Self { intent: Intent { is_at_one, ..self.intent }, ..self }
+    }
+
     /// Whether both are the same message, apart from patches.
     pub(super) fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.whole, &other.whole) && self.intent == other.intent

@@ -24,6 +24,10 @@ pub(super) struct Terms {
     pub(super) dead: Owners,
     /// Those that are slow or late. They are asked last.
     pub(super) slow: Owners,
+    /// Those that a full cache leaves without cold keys.
+    pub(super) unlikely: Owners,
+    /// None of its operations has asked for a quorum.
+    pub(super) is_at_one: bool,
     /// The keys lie in a single-slot database, whose clients read through rounds.
     pub(super) is_single_slot: bool,
     /// How long a phase waits for an owner before it asks another.
@@ -60,10 +64,13 @@ impl Terms {
         let is_witness = |owner: &u16| owner != me && !self.dead.contains(owner) && self.takes_two();
         let mut witnesses = Owners::from_slice(&goal.targets);
         witnesses.retain(|owner| is_witness(owner));
-        witnesses.sort_unstable_by_key(|owner| {
-            (!self.origins.contains(owner), self.slow.contains(owner), owner.wrapping_sub(*me))
-        });
+        witnesses.sort_unstable_by_key(|owner| (self.rank(*owner), owner.wrapping_sub(*me)));
         witnesses
+    }
+
+    /// The smallest is asked first.
+    pub(super) fn rank(&self, owner: u16) -> impl Ord + use<> {
+        (!self.origins.contains(&owner), self.slow.contains(&owner), self.unlikely.contains(&owner))
     }
 
     /// Whether the edits for `owner` may gather like writes at ONE: another witness completes the quorum. A queue's rounds follow

@@ -147,9 +147,7 @@ impl Round {
     ) -> Self {
         let mut phase = Phase::new(&terms, now);
         phase.unasked.retain(|owner| *owner != terms.me);
-        phase.unasked.sort_by_key(|owner| {
-            (!terms.origins.contains(owner), terms.slow.contains(owner), terms.is_spare(*owner))
-        });
+        phase.unasked.sort_by_key(|owner| (terms.rank(*owner), terms.is_spare(*owner)));
         Self {
             repeats,
             ..Self::at(terms, Stage::Prepare(Arc::new(prepare), Box::new(evidence)), phase, Kind::Direct)
@@ -333,7 +331,7 @@ impl Round {
             true => offer.finishing(),
             false => offer,
         };
-        let offer = offer.map(with_intent);
+        let offer = offer.map(|offer| with_intent(offer).at_one(self.terms.is_at_one));
         if is_transaction {
             self.kind = Kind::Transaction { full: 0 };
         }

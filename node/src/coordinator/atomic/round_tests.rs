@@ -39,6 +39,8 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         origins: origins.into(),
         dead: Owners::new(),
         slow: Owners::new(),
+        unlikely: Owners::new(),
+        is_at_one: false,
         asks_all: false,
         is_single_slot: false,
         hedge_after: HEDGE_AFTER,

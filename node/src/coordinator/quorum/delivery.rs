@@ -4,7 +4,7 @@ use super::Hints;
 use crate::{
     coordinator::atomic::Leader,
     limits,
-    replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas, Role, owners::role},
     runtime_config::RuntimeConfig,
 };
 use futures::StreamExt as _;
@@ -13,6 +13,7 @@ use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_peer::{
     Link, Resend, Resent,
     batch::{Action, Answer, Change, Edits, Touch},
+    message::NoteQuorum,
 };
 use shoal_proto::types::{
     Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, Vnode, WriteAnswer,
@@ -54,6 +55,8 @@ struct Delivery {
     owner: u16,
     key: Key,
     cause: Cause,
+    /// It is a new value whose level needs several owners.
+    is_above_one: bool,
     deadline: Instant,
     tell: oneshot::Sender<ReplicaResult>,
 }
@@ -71,10 +74,24 @@ impl Deliveries {
 
     /// Sends `change`. A failure leaves a hint, whether or not anyone waits for the outcome.
     pub(super) fn send(&self, to: Address<'_>, change: Change, cause: Cause, deadline: Instant) -> Resent {
+        self.send_at_level(to, change, (cause, false), deadline)
+    }
+
+    /// [`Self::send`] for a change that may be above ONE.
+    pub(super) fn send_at_level(
+        &self,
+        to: Address<'_>,
+        change: Change,
+        (cause, is_above_one): (Cause, bool),
+        deadline: Instant,
+    ) -> Resent {
+        let is_above_one =
+            is_above_one && cause == Cause::User && !change.rank().dead && change.rank().touched_at.is_none();
         let Address { view, vnode, owner, key } = to;
         let (replicas, hints, (tell, told)) = (self.replicas.clone(), self.hints.clone(), oneshot::channel());
         let (view, key) = (view.clone(), key.clone());
-        let delivery = Delivery { replicas, hints, view, vnode, owner, key, cause, deadline, tell };
+        let delivery =
+            Delivery { replicas, hints, view, vnode, owner, key, cause, is_above_one, deadline, tell };
         match change {
             Change::Entry(entry) => delivery.send(entry, true),
             // Without room it is left to anti-entropy, like a hint.
@@ -148,7 +165,20 @@ impl Delivery {
         replicas.submit(&view, owner, ReplicaRequest { stamp, op, deadline, done });
     }
 
+    /// Has the home's partner keep its copy in a full cache. A request of its own names no level, so that owner has gone by the key's default.
+    fn tell_level(&self) {
+        let (replicas, node) = (self.replicas.clone(), self.view.member(self.owner).node_id.clone());
+        let call = NoteQuorum { key: (self.vnode, replicas.local.hash(&self.view, &self.key)) };
+        tokio::spawn(async move { replicas.ask(&node, call, limits::ROUND_ANSWER).await });
+    }
+
     fn end(self, entry: &Entry, outcome: ReplicaResult) {
+        if self.is_above_one
+            && matches!(outcome, Ok(ReplicaAnswer::Write(_)))
+            && role(&self.view, self.vnode, self.owner) == Role::Partner
+        {
+            self.tell_level();
+        }
         let Self { replicas, hints, view, vnode, owner, key, tell, .. } = self;
         replicas.observe(&outcome);
         match &outcome {

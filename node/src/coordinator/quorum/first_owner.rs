@@ -3,6 +3,7 @@
 //! An edit is answered before the third owner has it. So its round also waits for the owner that the coordinator [ranks](rank) first,
 //! and the coordinator keeps to that owner for a while, even if it is late. Other reads prefer, among equals, an owner to which a message is about to leave.
 
+use crate::replica::owners::{Prospect, is_near, rank};
 use shoal_membership::{ClusterView, ring::SLOTS};
 use shoal_proto::types::{UnixMillis, Vnode};
 use std::{
@@ -13,12 +14,6 @@ use std::{
 /// For so long after its deadline an edit may be on its way to the other owners.
 const SPREAD: Duration = Duration::from_secs(2);
 
-/// The smallest is asked first, and of equals the first in the preference list.
-#[inline]
-pub(super) fn rank(view: &ClusterView, owner: u16, lateness: Duration, is_near: bool) -> impl Ord + use<> {
-    (!view.member(owner).live, !view.is_ready(owner), view.is_slow(owner), lateness, !is_near)
-}
-
 /// The owners that the reads of a coordinator may ask first: itself, and another unless it can always answer. A gateway is no `member`.
 pub(in crate::coordinator) fn read_first_by(
     view: &ClusterView,
@@ -26,7 +21,6 @@ pub(in crate::coordinator) fn read_first_by(
     member: Option<u16>,
 ) -> [Option<u16>; 2] {
     let owners = view.owners(vnode);
-    let zone = |index: u16| view.record().map(|record| &record.members()[usize::from(index)].zone);
     let own = member.filter(|member| owners.contains(member));
     if own.is_some_and(|own| view.is_ready(own)) {
         return [own, None];
@@ -34,7 +28,9 @@ pub(in crate::coordinator) fn read_first_by(
     let others = owners.iter().copied().filter(|owner| Some(*owner) != own);
     [
         own,
-        others.min_by_key(|owner| rank(view, *owner, Duration::ZERO, member.and_then(zone) == zone(*owner))),
+        others.min_by_key(|owner| {
+            rank(view, *owner, Prospect { is_near: is_near(view, member, *owner), ..Prospect::default() })
+        }),
     ]
 }
 

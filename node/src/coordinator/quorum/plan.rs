@@ -5,7 +5,11 @@
 //! or the coordinator does after a read.
 
 use super::Goal;
-use crate::{coordinator::CoordinatorError, mutant};
+use crate::{
+    coordinator::CoordinatorError,
+    mutant,
+    replica::owners::{Prospect, rank},
+};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, Fence, Key, Owners, Vnode};
 use std::time::Duration;
@@ -57,9 +61,8 @@ impl Plan {
             return Err(Self::too_few(level, owners.len()));
         }
         // A stable sort keeps the preference order within each class.
-        owners.sort_by_key(|owner| {
-            (Some(*owner) != view.my_index(), !view.member(*owner).live, view.is_slow(*owner))
-        });
+        owners
+            .sort_by_key(|owner| (Some(*owner) != view.my_index(), rank(view, *owner, Prospect::default())));
         let counterparts = view.owner_sets(vnode).nth(1).map(Owners::from_slice);
         let counterparts = counterparts.filter(|_| !mutant::active("one_quorum_while_owners_change"));
         Ok(Self { vnode, stamp, level, required, owners, counterparts })

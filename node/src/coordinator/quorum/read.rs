@@ -184,6 +184,15 @@ impl Vote {
         }
     }
 
+    /// An owner shows an evicted edit as a tombstone, so that a quorum has its leader decide. A read of one owner looks further instead.
+    #[inline]
+    fn without_evicted_edit(&self) -> Self {
+        match self.evicted.and(self.version).and_then(|version| version.local_ballot()) {
+            Some(ballot) => Self { version: None, evicted: Some(ballot), ..*self },
+            None => *self,
+        }
+    }
+
     /// The largest tag that it tells of. What was settled may have been forgotten since.
     #[inline]
     pub(super) fn latest(&self) -> Option<Tag> {
@@ -271,6 +280,7 @@ impl Read {
             self.asked & !self.answered & 1 << place != 0
         });
         self.fail(place);
+        let vote = &if self.compares() { *vote } else { vote.without_evicted_edit() };
         // A rebuilding owner's silence proves nothing, but at ONE a value that it has is a value.
         if !vote.is_trusted && (self.terms.required > 1 || vote.version.is_none()) {
             sometimes("vote of an empty owner not counted");
@@ -278,7 +288,9 @@ impl Read {
         }
         let (owner, version) = (1 << place, vote.version.map(comparable));
         let version = mutants::unseen(version, (self.answered != 0).then_some(self.newest));
-        self.differs |= self.answered != 0 && version != self.newest && self.compares();
+        // In a full cache most owners lack a cold key, and a read at ONE repairs none of them.
+        let is_gap = self.terms.required == 1 && !self.terms.is_binding && version.and(self.newest).is_none();
+        self.differs |= self.answered != 0 && version != self.newest && self.compares() && !is_gap;
         self.answered |= owner;
         self.trusted |= Places::from(vote.is_trusted) << place;
         if let Some((one, other)) = version.zip(self.newest) {
@@ -336,7 +348,11 @@ impl Read {
     /// The newest version, as owners hold it. Evicted, a newer one must not let an older one reappear.
     #[inline]
     pub(super) fn found(&self) -> Option<Version> {
-        self.newest.filter(|version| self.evicted <= version.tag.to_bits())
+        // Only a read that compares nothing hears of an evicted edit by its ballot.
+        let age = |version: &Version| {
+            if self.compares() { version.tag } else { version.revision().max(version.tag) }
+        };
+        self.newest.filter(|version| self.evicted <= age(version).to_bits())
     }
 
     /// The version whose payload it has.

@@ -48,9 +48,6 @@ impl Sampler<'_> {
     async fn compare_each(&self, mut reads: mpsc::Receiver<Key>) {
         let mut some = Vec::new();
         while reads.recv_many(&mut some, limits::SAMPLES_WAITING).await > 0 {
-            if let Some(regions) = self.coordinator.regions() {
-                some.iter().for_each(|key| regions.note_read(key));
-            }
             let allowed = some.drain(..).filter(|_| self.coordinator.may_add());
             join_all(allowed.map(|key| async move { self.compare(&key).await })).await;
             tokio::time::sleep(COMPARED_EVERY).await;

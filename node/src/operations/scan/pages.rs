@@ -11,7 +11,10 @@ use crate::{
         Slots,
         cursor::{Cursor, Within, starts},
     },
-    replica::{Done, ReplicaRequest},
+    replica::{
+        Done, ReplicaRequest,
+        owners::{Prospect, is_near, rank},
+    },
     request::CoordinatorError,
 };
 use futures::future::{join, join_all};
@@ -200,17 +203,14 @@ impl Scanner {
         (keeps_it && self.replicas.can_ask(view, owner)).then_some((owner, hash))
     }
 
-    /// Owners that can be asked: the living that have caught up first, and among those this node.
+    /// Owners that can be asked: by their rank, and among equals this node first.
     pub(super) fn candidates(&self, view: &ClusterView, vnode: Vnode) -> Vec<u16> {
         let owners = view.owners(vnode).iter().copied();
         let mut owners: Vec<u16> = owners.filter(|owner| self.replicas.can_ask(view, *owner)).collect();
         owners.sort_by_key(|owner| {
-            (
-                !view.member(*owner).live,
-                !view.is_ready(*owner),
-                Some(*owner) != view.my_index(),
-                view.is_slow(*owner),
-            )
+            let prospect =
+                Prospect { is_near: is_near(view, view.my_index(), *owner), ..Prospect::default() };
+            (rank(view, *owner, prospect), Some(*owner) != view.my_index())
         });
         owners
     }

@@ -4,7 +4,7 @@ use super::{Acceptor, Promises};
 use crate::{
     limits, mutant,
     replica::{batch::admits, flush::last_flush},
-    store::{Found, Loads, Sight},
+    store::{Found, Loads, Purpose, Sight},
 };
 use arc_swap::Guard;
 use parking_lot::MutexGuard;
@@ -85,7 +85,7 @@ impl Acceptor<'_> {
         &self,
         view: &Arc<ClusterView>,
         accept: &Accept,
-        Intent { kind, is_finishing }: Intent,
+        Intent { kind, is_finishing, is_at_one }: Intent,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
         let Accept { vnode, ballot, .. } = *accept;
@@ -99,7 +99,7 @@ impl Acceptor<'_> {
             return Ok(());
         }
         if kind == AcceptKind::Commit {
-            self.commit(view, accept, &patched, now)?;
+            self.commit(view, accept, &patched, is_at_one, now)?;
             let is_lost = buggify("answer to a commit lost", view.me().as_str());
             return if is_lost { Err(Refusal::Starting) } else { Ok(()) };
         }
@@ -109,7 +109,7 @@ impl Acceptor<'_> {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
-            match self.store_admitted(view, vnode, key, entry, now) {
+            match self.store_admitted(view, vnode, key, entry, is_at_one, now) {
                 Ok(()) => {}
                 Err(Refusal::Full) if is_finishing && entry.value().is_some() => {
                     self.store.put_decided(vnode, key, entry, now)
@@ -142,9 +142,14 @@ impl Acceptor<'_> {
         vnode: Vnode,
         key: &Key,
         entry: &Entry,
+        is_at_one: bool,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        match self.local.write_copy(view, vnode, key, entry, cause(entry), now) {
+        let written = match cause(entry) {
+            Cause::User => self.local.write_for_user(view, vnode, key, entry, !is_at_one, now),
+            cause => self.local.write_copy(view, vnode, key, entry, cause, now),
+        };
+        match written {
             Ok(_) | Err(Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::NotOwner) => Ok(()),
             Err(refusal) => Err(refusal),
         }
@@ -237,7 +242,8 @@ impl Acceptor<'_> {
                 room -= if is_taken { bytes } else { 0 };
                 is_taken
             };
-            let (version, value, is_evicted) = match self.local.get(view, prepare.vnode, key, now) {
+            let found = self.store.try_read_for(Purpose::Compare, prepare.vnode, key, now);
+            let (version, value, is_evicted) = match self.local.unless_gone(view, key, found) {
                 Ok(Found::Held(entry)) => {
                     let version = version_of(&entry, *known);
                     let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };

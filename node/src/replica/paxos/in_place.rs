@@ -170,7 +170,7 @@ impl Acceptor<'_> {
             return full(false);
         }
         for (place, (key, entry)) in oversized_last(edits.iter()).enumerate() {
-            match self.store_admitted(view, vnode, key, entry, now) {
+            match self.store_admitted(view, vnode, key, entry, true, now) {
                 Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,
                 Err(_) => {
@@ -223,7 +223,7 @@ impl Acceptor<'_> {
                 && self.store.takes_edits(vnode, edits.clone())
                 && (edits.clone().count() == 1 || self.store.can_hold(edits.clone()))
                 && oversized_last(edits)
-                    .all(|(key, entry)| self.store_admitted(view, vnode, key, entry, now).is_ok())
+                    .all(|(key, entry)| self.store_admitted(view, vnode, key, entry, true, now).is_ok())
         });
         if is_stored {
             *self.lanes.promises(vnode).followed(vnode) = followed.max(Some(ballot.tag));

@@ -36,11 +36,12 @@ impl Acceptor<'_> {
         view: &Arc<ClusterView>,
         accept: &Accept,
         patched: &[(Key, Entry)],
+        is_at_one: bool,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
         let mut result = Ok(());
         for (key, entry) in oversized_last(accept.entries.iter().chain(patched)) {
-            match self.store_admitted(view, accept.vnode, key, entry, now) {
+            match self.store_admitted(view, accept.vnode, key, entry, is_at_one, now) {
                 Ok(()) => {}
                 // Only a transaction that is being finished gets here.
                 Err(Refusal::Full | Refusal::Invalid(_)) => {

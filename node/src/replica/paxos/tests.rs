@@ -21,7 +21,7 @@ use std::{sync::Arc, time::Duration};
 const VNODE: Vnode = Vnode(0);
 const NOW: UnixMillis = UnixMillis(1_000);
 const MEMORY: u64 = 1 << 20;
-const STORE: Intent = Intent { kind: AcceptKind::Store, is_finishing: false };
+const STORE: Intent = Intent { kind: AcceptKind::Store, is_finishing: false, is_at_one: false };
 const STAGE: Intent = Intent { kind: AcceptKind::Stage, ..STORE };
 const COMMIT: Intent = Intent { kind: AcceptKind::Commit, ..STORE };
 

@@ -11,7 +11,7 @@
 use super::{Acceptor, FenceCheck, acceptor::keys};
 use crate::{
     mutant,
-    store::{Loads, Sight},
+    store::{Loads, Purpose, Sight},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
@@ -125,7 +125,7 @@ impl Acceptor<'_> {
     ) -> bool {
         let is_edit = read.is_some_and(|read| read.local_ballot().is_some());
         let (is_there, mut is_same) = (|tag| !self.local.is_gone(view, key.as_bytes(), tag), false);
-        self.store.see(vnode, key.as_bytes(), now, |sight| {
+        self.store.see_for(Purpose::Compare, (vnode, key.as_bytes()), now, |sight| {
             is_same = match sight {
                 // A ballot has one edit of a key, so the hash of the value tells nothing more.
                 Sight::Held(seen) if is_there(seen.tag()) && (is_edit || !seen.is_live()) => {

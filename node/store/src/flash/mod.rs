@@ -9,7 +9,7 @@
 //! The stub in memory decides what a key holds; the log only supplies bytes. So whatever goes wrong with the device is an eviction.
 //!
 //! Quorums, anti-entropy, `SCAN` and expiry need every key and version without I/O. A ring without compaction writes each value
-//! once.
+//! once, unless it is [popular](reinsertion).
 //!
 //! **Rejected:** foyer, which pads entries to 4 KiB, keeps a second index and does not report what it drops. Rebuilds that walk
 //! the whole log: in a large cluster a new owner needs a small part of each source's log, so a rebuild goes by hash and reads
@@ -25,6 +25,7 @@ mod file;
 mod loads;
 mod log;
 mod readers;
+mod reinsertion;
 mod resume;
 mod writer;
 
@@ -101,7 +102,7 @@ impl RefUnwindSafe for FlashConfig {}
 /// The log that all shards share.
 pub(crate) struct Flash {
     device: Arc<dyn FlashDevice>,
-    size: u64,
+    pub(crate) size: u64,
     /// May be taken under a shard's lock.
     log: Mutex<Log>,
     /// Made at the first use, unless a snapshot has brought its key.
@@ -139,6 +140,11 @@ impl Flash {
     /// Whether it takes any value at the moment.
     pub(crate) fn has_room(&self) -> bool {
         self.log.lock().has_room()
+    }
+
+    /// The position of the next record.
+    pub(crate) fn head(&self) -> u64 {
+        self.log.lock().head
     }
 
     /// Whether a record lies in the eighth of the log that is reused next.

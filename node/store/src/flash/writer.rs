@@ -2,6 +2,7 @@
 
 use super::{Flash, log::Batch};
 use crate::{Store, limits};
+use futures::future::join;
 use shoal_membership::hooks::sometimes;
 use std::{io, ops::Range, time::Duration};
 use tokio::{
@@ -18,7 +19,7 @@ const LEAST_SEGMENTS: u64 = 64;
 /// Stubs evicted under one hold of a shard's lock.
 const EVICTED_AT_ONCE: usize = 64;
 /// Shards that lose their stubs in one step. In a large store, each has only a few in a segment.
-const SHARDS_AT_ONCE: usize = 32;
+pub(super) const SHARDS_AT_ONCE: usize = 32;
 
 impl Store {
     /// Writes the log until it is dropped. It returns at once without flash.
@@ -26,6 +27,10 @@ impl Store {
     pub async fn write_flash(&self) {
         let Some(flash) = &self.flash else { return };
         let segment = (flash.size / LEAST_SEGMENTS).clamp(1, limits::FLASH_SEGMENT_BYTES);
+        join(self.write_batches(flash, segment), self.reinsert_popular(flash, segment)).await;
+    }
+
+    async fn write_batches(&self, flash: &Flash, segment: u64) {
         let (mut before, mut floor) = (Instant::now(), 0);
         loop {
             if !flash.log.lock().has_batch() {

@@ -168,7 +168,7 @@ impl Shard {
     pub(super) fn reform(&mut self, at: Loc, hash: u64, body: &Body<'_>, list: Option<usize>) -> bool {
         let (fields, key) =
             (Fields { value_len: body.len(), ..self.entries.fields(at) }, self.entries.key(at));
-        let new = New { hash, fields, key: &key, body: Some(body), is_spared: false };
+        let new = New { body: Some(body), ..New::without_value(hash, fields, &key) };
         let Some((at, old)) = self.rewrite(at, &new) else { return false };
         if let Some(list) = list {
             self.entries.set_uses(at, 0);

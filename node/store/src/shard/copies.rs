@@ -1,14 +1,16 @@
 //! Which copies a shard evicts first and last, given that other owners hold the same keys.
 //!
-//! Two lists stand beside those of the policy, so the rules are the same under each. A use hands a value of either to the policy.
+//! The [role](Role) of this owner and the level of a key's last change decide whether the policy gets its value. Two lists stand beside
+//! those of the policy, so the rules are the same under each. A read that this copy serves hands a value of either to the policy.
 //!
-//! - An *extra copy* is a value that nobody has read here, and whose home is another owner. These go first.
+//! - An *extra copy* is one that the role does not keep, and that nobody has read here since its last change. These go first.
 //! - A [popular](crate::recent_hits) value that would be evicted waits in the other list until its mark ends.
 
 use super::*;
 use crate::{
-    Hits,
-    limits::{EXTRA_PERCENT, HITS_SAMPLED, HITS_WAITING, POPULAR_PERCENT, RECENT_HITS_PART},
+    Hits, Role,
+    bursts::Bursts,
+    limits::{EXTRA_PERCENT, POPULAR_PERCENT, RECENT_HITS_PART},
     policy::CopyLists,
     recent_hits::RecentHits,
 };
@@ -17,8 +19,9 @@ use crate::{
 pub(super) struct Copies {
     lists: CopyLists,
     pub(super) recent: RecentHits,
+    pub(super) bursts: Bursts,
     /// What the other owners have yet to be told. `None` until the node first asks for it.
-    unreported: Option<Hits>,
+    pub(super) unreported: Option<Hits>,
 }
 
 impl Shard {
@@ -26,124 +29,113 @@ impl Shard {
     pub(crate) fn share_keys(&mut self, lists: CopyLists) {
         if self.copies.is_none() {
             let recent = RecentHits::new(self.limits.bytes / RECENT_HITS_PART);
-            self.copies = Some(Copies { lists, recent, unreported: None });
+            self.copies = Some(Copies { lists, recent, bursts: Bursts::default(), unreported: None });
             self.shed_for_table();
         }
-    }
-
-    /// Counts a client's hit of the value at `at`.
-    #[inline]
-    pub(super) fn count_for_owners(&mut self, at: Loc, hash: u64) {
-        let Some(Copies { unreported, .. }) = &mut self.copies else { return };
-        let is_sampled = self.hits.is_multiple_of(HITS_SAMPLED);
-        if let Some(Hits { sampled, served, .. }) = unreported {
-            *served += 1;
-            if is_sampled && sampled.len() < HITS_WAITING {
-                sampled.push((self.entries.vnode(at), hash));
-            }
-        }
-        self.count_recent(at, hash, 1, is_sampled);
-    }
-
-    /// Reports a value that these `hits` make popular. If it `repeats`, also one that is so already: reports may be lost.
-    #[inline]
-    fn count_recent(&mut self, at: Loc, hash: u64, hits: u8, repeats: bool) {
-        let is_evictable = self.entries.list(at) != SPARED;
-        let Some(Copies { recent, unreported, .. }) = self.copies.as_mut().filter(|_| is_evictable) else {
-            return;
-        };
-        let Some(hits) = recent.count(hash, hits).or_else(|| repeats.then(|| recent.of_popular(hash))?)
-        else {
-            return;
-        };
-        match unreported {
-            Some(Hits { popular, .. }) if popular.len() >= HITS_WAITING => return,
-            Some(Hits { popular, .. }) => popular.push(((self.entries.vnode(at), hash), hits)),
-            None => {}
-        }
-        recent.mark(hash, hits);
-    }
-
-    /// See [`Store::count_hits_on_copies`](crate::Store::count_hits_on_copies).
-    pub(crate) fn count_hits_on_copies(&mut self, vnode: Vnode, hash: u64, hits: u8) {
-        if let Some(at) = self.entries.find_by_hash(vnode, hash).filter(|at| self.is_live(*at)) {
-            self.count_recent(at, hash, hits, false);
-        }
-    }
-
-    /// See [`Store::note_hot`](crate::Store::note_hot).
-    pub(crate) fn note_hot(&mut self, hash: u64) {
-        if let Some(copies) = &mut self.copies {
-            copies.recent.count(hash, u8::MAX);
-        }
-    }
-
-    /// Moves the hits since the last call to `all`. Returns whether its table has grown, which [needs room](Self::shed_for_table).
-    pub(crate) fn take_hits(&mut self, all: &mut Hits) -> bool {
-        let (held, spared) = (self.entries.in_memory(), self.entries.sum(SPARED));
-        let room = self.capacity().saturating_sub(spared.bytes + self.entries.sum(STUBS).bytes);
-        let Some(Copies { recent, unreported, .. }) = &mut self.copies else { return false };
-        let Hits { popular, sampled, served } = unreported.replace(Hits::default()).unwrap_or_default();
-        all.popular.extend(popular);
-        all.sampled.extend(sampled);
-        all.served += served;
-        let before = recent.bytes();
-        if let Some(values) = (room * (held.count - spared.count)).checked_div(held.bytes - spared.bytes) {
-            recent.resize(values, (self.limits.bytes - self.limits.lent) / RECENT_HITS_PART);
-        }
-        recent.bytes() > before
-    }
-
-    /// See [`Store::note_popular`](crate::Store::note_popular).
-    pub(crate) fn note_popular(&mut self, (vnode, hash): (Vnode, u64), hits: u8, is_inherited: bool) -> bool {
-        let Some(Copies { recent, .. }) = &mut self.copies else { return false };
-        match is_inherited {
-            true => recent.inherit(hash, hits),
-            false => recent.mark(hash, hits),
-        }
-        self.needs_refetch(vnode, hash)
-    }
-
-    /// The hits of a key, if it is popular.
-    pub(crate) fn popular_hits(&self, hash: u64) -> Option<u8> {
-        self.copies.as_ref()?.recent.of_popular(hash)
-    }
-
-    /// Whether it holds a value, in memory or on flash.
-    pub(crate) fn holds(&self, vnode: Vnode, hash: u64) -> bool {
-        self.entries.find_by_hash(vnode, hash).is_some_and(|at| self.is_live(at))
     }
 
     /// See [`Store::would_have_evicted`](crate::Store::would_have_evicted).
     pub(crate) fn would_have_evicted(&self, vnode: Vnode, hash: u64, version: &Version) -> bool {
         let is_evictable = self.spared == Spared::None || version.expires_at.is_some();
         (is_evictable && !version.dead && version.touched_at.is_none())
-            && self.agreement.has_other_home(vnode)
+            && self.agreement.roles.of(vnode) != Role::Home
             && Some(version.tag) <= self.newest_dropped_record
             && self.popular_hits(hash).is_none()
             && !self.holds(vnode, hash)
     }
 
-    /// The list for a new value that is not the policy's yet. Edits, and writes above ONE, have readers that need a quorum of copies.
+    /// Whether `entry` is an extra copy here, in the place of what was `found`.
     #[inline]
-    pub(super) fn list_of_copy(&self, new: &New<'_>, cause: Cause) -> Option<usize> {
-        let Copies { lists, recent, .. } = self.copies.as_ref()?;
-        if cause != Cause::User && recent.of_popular(new.hash).is_some() {
-            return Some(lists.popular);
+    pub(super) fn is_extra(
+        &self,
+        place: Place<'_>,
+        entry: &Entry,
+        found: Option<Loc>,
+        (cause, holders): (Cause, Holders),
+    ) -> bool {
+        let role = self.agreement.roles.of(place.vnode);
+        let Some(value) = entry.value().filter(|_| role == Role::Partner) else { return role == Role::Other };
+        let version = entry.rank();
+        let is_touch = version.touched_at.is_some() && version.ballot().is_none();
+        let is_at_one = match (cause, holders) {
+            (Cause::User, Holders::Several) if !is_touch => true,
+            (Cause::User, Holders::Quorum) if !is_touch => false,
+            _ => !self.agreement.roles.takes_quorum_by_default(place.key, &version),
+        };
+        let Some(at) = found.filter(|at| version.touched_at.is_some() && self.is_live(*at)) else {
+            return is_at_one;
+        };
+        if [SPARED, STUBS].contains(&self.entries.list(at)) {
+            // These lists do not tell how the value was written, but a quorum leaves it guarded.
+            return is_at_one && !(is_touch && record::is_guarded(self.entries.head(at)));
         }
-        let needs_quorum =
-            new.fields.rank().ballot().is_some() || (cause == Cause::User && new.fields.is_guarded);
-        // The first use of a key is its write.
-        let was_read_elsewhere = cause == Cause::Rebuild && self.policy.uses(new.hash) > Some(1);
-        (self.agreement.has_other_home(new.fields.vnode) && !needs_quorum && !was_read_elsewhere)
-            .then_some(lists.extra)
+        let was_extra = self.is_outside_policy(at);
+        // A long collection takes too long to compare under the lock, so in doubt it is kept.
+        let is_same = || if value.long().is_some() { !was_extra } else { self.entries.value(at) == *value };
+        let changes_only_expiry = || is_touch || (self.entries.value_size(at) == value.size() && is_same());
+        if was_extra != is_at_one && changes_only_expiry() { was_extra } else { is_at_one }
+    }
+
+    /// The list for a value that the policy may evict, and does not have yet.
+    #[inline]
+    pub(super) fn list_of_value(&mut self, new: &New<'_>, cause: Cause) -> usize {
+        if let Some(Copies { lists, recent, .. }) = &self.copies {
+            if cause != Cause::User && recent.of_popular(new.hash).is_some() {
+                // On flash it is as safe, and leaves the memory to the values that are read here.
+                return if self.flash.is_some() { lists.extra } else { lists.popular };
+            }
+            // The first use of a key is its write.
+            let was_read_elsewhere = || cause == Cause::Rebuild && self.policy.uses(new.hash) > Some(1);
+            if new.is_extra && !was_read_elsewhere() {
+                return lists.extra;
+            }
+        }
+        self.seen.requests += u64::from(cause == Cause::User);
+        self.policy.list_of_new(new.hash, cause == Cause::User)
+    }
+
+    /// Moves a value in memory that `new` has just overwritten to where that belongs.
+    #[inline]
+    pub(super) fn note_overwritten(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
+        match (&self.copies, cause) {
+            (Some(Copies { lists, .. }), Cause::User) if new.is_extra && !new.is_spared => {
+                // A move waits for the memory of both neighbours, and the order matters only in a full store.
+                if self.agreement.evicts_shared_keys() && self.entries.list(at) != lists.popular {
+                    self.entries.move_first(at, lists.extra);
+                }
+            }
+            (_, Cause::User) => self.note_use(at, new.hash, 1),
+            _ if !new.is_extra => self.promote(at, new.hash),
+            _ => {}
+        }
+    }
+
+    /// See [`Store::note_quorum`](crate::Store::note_quorum).
+    pub(crate) fn note_quorum(&mut self, vnode: Vnode, hash: u64) {
+        if self.agreement.roles.of(vnode) != Role::Other
+            && let Some(at) = self.entries.find_by_hash(vnode, hash)
+        {
+            self.promote(at, hash);
+        }
+    }
+
+    /// Whether this owner holds the value only as an extra copy, or because it is popular.
+    #[inline]
+    pub(super) fn is_dispensable(&self, at: Loc) -> bool {
+        self.is_outside_policy(at) && self.agreement.roles.of(self.entries.vnode(at)) != Role::Home
+    }
+
+    #[inline]
+    fn is_outside_policy(&self, at: Loc) -> bool {
+        self.copies
+            .as_ref()
+            .is_some_and(|Copies { lists, .. }| [lists.extra, lists.popular].contains(&self.entries.list(at)))
     }
 
     /// Hands a value to the policy, unless that has it.
     #[inline]
     pub(super) fn promote(&mut self, at: Loc, hash: u64) {
-        let Some(Copies { lists, .. }) = &self.copies else { return };
-        if [lists.extra, lists.popular].contains(&self.entries.list(at)) {
+        if self.is_outside_policy(at) {
             self.entries.set_uses(at, 0);
             self.entries.move_first(at, self.policy.list_of_new(hash, true));
         }
@@ -179,7 +171,14 @@ impl Shard {
         let is_exhausted = self.entries.in_memory().count - outside <= edited::KEYS as u64;
         let Sum { count, bytes } = self.entries.sum(extra);
         if count > 1 && (is_exhausted || bytes > self.share(capacity, EXTRA_PERCENT)) {
-            return self.oldest(extra);
+            for _ in 0..=edited::KEYS {
+                let (at, hash) = self.oldest(extra)?;
+                if is_exhausted || !self.edited.protects(hash) {
+                    return Some((at, hash));
+                }
+                // Its next edit would have to bring the whole value again.
+                self.entries.move_first(at, extra);
+            }
         }
         is_exhausted.then(|| self.oldest(popular))?
     }

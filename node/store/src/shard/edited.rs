@@ -36,7 +36,7 @@ impl Edited {
     }
 
     #[inline]
-    fn protects(&self, hash: u64) -> bool {
+    pub(super) fn protects(&self, hash: u64) -> bool {
         self.keys.iter().take_while(|(_, until)| *until > self.step).any(|(known, _)| *known == hash)
     }
 }

@@ -3,6 +3,10 @@
 use super::*;
 use shoal_proto::types::Keyspace;
 
+/// A sample has about so many values, and tells nothing of a keyspace with fewer than the least.
+const SAMPLED: u64 = 8_192;
+const LEAST_SAMPLED: u32 = 100;
+
 impl Shard {
     /// Notes an entry that has just been stored.
     #[inline]
@@ -31,6 +35,20 @@ impl Shard {
             let keyspace = Keyspace::of(self.entries.key_start(at));
             self.census.remove(keyspace, fields, self.entries.spot(fields.vnode, hash));
         }
+    }
+
+    /// See [`Store::share_of_values`](crate::Store::share_of_values).
+    pub(crate) fn share_of_values(&self, keyspace: Keyspace, chosen: impl Fn(Vnode) -> bool) -> Option<f64> {
+        let last_mark = (u64::from(u16::MAX) * SAMPLED).checked_div(self.values().count)?;
+        let is_counted = |at| self.is_live(at) && Keyspace::of(self.entries.key_start(at)) == keyspace;
+        let (mut part, mut all) = (0, 0);
+        for vnode in (0..self.entries.vnodes()).map(Vnode) {
+            let sample = self.entries.walk(vnode, 0).take_while(|(mark, _)| u64::from(*mark) <= last_mark);
+            let count = sample.filter(|(_, at)| is_counted(*at)).count() as u32;
+            all += count;
+            part += if chosen(vnode) { count } else { 0 };
+        }
+        (all >= LEAST_SAMPLED).then(|| f64::from(part) / f64::from(all))
     }
 
     /// Whether it can leave the [occupancy](crate::occupancy) of `vnode`. Clearing a vnode must also reach its refetches.

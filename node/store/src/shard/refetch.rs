@@ -51,13 +51,9 @@ impl Refetches {
 }
 
 impl Shard {
-    /// Whether it has no entry for the key, or is about to lose it from flash.
+    /// Whether it has no entry for the key.
     pub(super) fn needs_refetch(&self, vnode: Vnode, hash: u64) -> bool {
-        self.entries.find_by_hash(vnode, hash).is_none_or(|at| {
-            self.flash
-                .as_ref()
-                .is_some_and(|flash| self.is_stub(at) && flash.overwrites_soon(self.entries.extent(at)))
-        })
+        self.entries.find_by_hash(vnode, hash).is_none()
     }
 
     /// Awaits a key, if it needs that and has not asked for it yet.
@@ -89,11 +85,6 @@ impl Shard {
     ) -> bool {
         if self.refetches.asked.get(&place.hash) != Some(&true) && !fault::active("refetch_any_value") {
             return false;
-        }
-        if let Some(at) =
-            self.find(place, now).filter(|at| self.is_stub(*at) && self.compare(*at, entry).is_eq())
-        {
-            self.evict(at, place.hash);
         }
         // An edit that this owner has never had must come with the receipts of its round.
         let (rank, evicted) = (entry.rank(), self.eviction_record(place));

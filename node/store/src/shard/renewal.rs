@@ -12,9 +12,8 @@ impl Shard {
         now: UnixMillis,
     ) -> Option<()> {
         let Place { vnode, hash, key } = place;
-        let at = self
-            .find(place, now)
-            .filter(|at| self.is_live(*at) && !record::is_cold(self.entries.head(*at)))?;
+        let Some(at) = self.find(place, now) else { return self.renew_evicted(place, version, holders, now) };
+        let at = Some(at).filter(|at| self.is_live(*at) && !record::is_cold(self.entries.head(*at)))?;
         let (old, seen) = (
             self.entries.fields_in(at, vnode),
             Seen { entries: &self.entries, at, expanded: &OnceLock::new() },
@@ -45,8 +44,39 @@ impl Shard {
         }
         self.agreement.digests.replace(hash, Some(&old), Some(&new));
         self.notify_change(&New::without_value(hash, new, key));
-        self.note_use(at, hash, 1);
+        self.note_shared_use(at, hash, 1);
         self.edited.note(hash, false);
+        Some(())
+    }
+
+    /// Notes a new expiry of a value that this owner has evicted. Otherwise each renewal of a cold key would have to bring its value.
+    #[cold]
+    fn renew_evicted(
+        &mut self,
+        place: Place<'_>,
+        version: &Version,
+        holders: Holders,
+        now: UnixMillis,
+    ) -> Option<()> {
+        let marks = self.agreement.marks.of(place.vnode);
+        let was_evicted = match self.eviction_record(place) {
+            Some(evicted) => evicted.tag == version.tag && evicted.touch < version.touch,
+            None => marks.confirmed >= Some(version.tag),
+        };
+        let is_in_time = version.expires_at? > now && marks.sealed? < version.stamp();
+        (was_evicted && is_in_time && self.agreement.evicts_shared_keys() && !self.is_crowded)
+            .then_some(())?;
+        self.put_eviction_record(
+            place.vnode,
+            place.hash,
+            Version { value_hash: 0, ..*version },
+            holders,
+            now,
+        );
+        // A client may have read the value from another owner.
+        if let Some(listener) = self.listening.listener() {
+            listener.changed(place.hash, place.key);
+        }
         Some(())
     }
 }

@@ -29,15 +29,18 @@ impl Shard {
             }
             done += 1;
             if let Some(at) = self.surplus_stub() {
+                self.note_flash_full();
                 self.evict_stub(at);
             } else {
                 let Some((at, hash)) = self.victim(capacity, excess, done == 1) else {
                     break;
                 };
                 // After one lap, the policy has no other victim to offer.
-                let stays = done as u64 <= self.entries.in_memory().count
-                    && (self.keep_popular(at, hash) || self.reprieve(at));
-                if !stays && !self.spill(at, hash) {
+                let may_stay = done as u64 <= self.entries.in_memory().count;
+                let is_kept = !self.is_needless_on_flash(at, hash)
+                    && (self.spill(at, hash)
+                        || (may_stay && (self.keep_popular(at, hash) || self.reprieve(at))));
+                if !is_kept {
                     self.evict_for(need, at, hash);
                 }
             }

@@ -8,6 +8,7 @@ use crate::{
     compression::Codec,
     flash::Flash,
     limits::{COLD_KEY_BYTES, COMPRESSED_UNDER_LOCK_BYTES, FLASH_VALUE_BYTES, STUBS_PER_VALUE_BYTE},
+    recent_hits::EVENTS_PER_VALUE,
 };
 use shoal_membership::hooks::sometimes;
 use std::ops::Range;
@@ -16,6 +17,9 @@ use std::ops::Range;
 const REMEMBERED: u64 = 2;
 /// Reprieves in a row cover at most one part in so many of a shard, which bounds how long they hold its lock.
 const REPRIEVED_PART: u64 = 4;
+
+/// A search for popular values visits at most so many stubs.
+const SEARCHED: usize = 4_096;
 
 impl Shard {
     /// `buffer_bytes` are this shard's part of the log's write buffer.
@@ -36,6 +40,47 @@ impl Shard {
         sometimes("value moved to flash");
         self.counters.spills += 1;
         self.reform(at, hash, &Body::stub(summary, extent), Some(STUBS))
+    }
+
+    /// Whether a victim is an extra copy that would displace other values from flash.
+    #[inline]
+    pub(super) fn is_needless_on_flash(&self, at: Loc, hash: u64) -> bool {
+        self.flash.as_ref().is_some_and(|flash| {
+            self.is_dispensable(at)
+                && self.popular_hits(hash).is_none()
+                && flash.head() < self.flash_full_until
+        })
+    }
+
+    /// Notes that a value on flash is evicted for lack of room. Flash has room again after a whole lap without that.
+    pub(super) fn note_flash_full(&mut self) {
+        self.flash_full_until = self.flash.as_ref().map_or(0, |flash| flash.head() + flash.size);
+    }
+
+    /// The stubs of the popular values that lie before `end` in the log, the oldest first.
+    pub(crate) fn popular_stubs(&self, end: u64) -> Vec<Stub> {
+        let oldest = self.copies.as_ref().and_then(|_| self.entries.last(STUBS));
+        std::iter::successors(oldest, |at| self.entries.before(*at))
+            .take(SEARCHED)
+            .take_while(|at| self.entries.extent(*at).position < end)
+            .filter(|at| self.popular_hits(self.entries.hash(*at)).is_some())
+            .filter_map(|at| self.stub(at))
+            .collect()
+    }
+
+    /// Appends the `stored` bytes of a stub to the log once more.
+    pub(crate) fn reinsert(&mut self, stub: &Stub, stored: Vec<u8>) {
+        let (Some(at), Some(flash), Some(copies)) = (self.find_stub(stub), &self.flash, &mut self.copies)
+        else {
+            return;
+        };
+        if flash.admits(stored.len(), None) {
+            // Marks have to end, or a log of popular values alone would go round for ever.
+            copies.recent.age(EVENTS_PER_VALUE);
+            let extent = flash.append(stub.summary, stored);
+            self.reform(at, stub.key_hash, &Body::stub(stub.summary, extent), Some(STUBS));
+            self.shed(EVICTIONS, Need::Value);
+        }
     }
 
     fn suits_flash(&self, at: Loc) -> bool {
@@ -117,7 +162,7 @@ impl Shard {
         self.hits += 1;
         self.counters.flash_hits += 1;
         self.read_times.note(stub.key_hash, now);
-        self.find_stub(stub).into_iter().for_each(|at| self.count_for_owners(at, stub.key_hash));
+        self.find_stub(stub).into_iter().for_each(|at| self.count_for_owners(at, stub.key_hash, now));
         let returns =
             self.read_from_flash.returns(stub.key_hash, self.entries.in_memory().count * REMEMBERED);
         // Another value makes way for it, and would be lost if the log did not take that.
@@ -145,6 +190,9 @@ impl Shard {
             let Some(at) = ends.find(|at| lost.contains(&self.entries.extent(*at).position)) else {
                 return true;
             };
+            if lost.end < u64::MAX {
+                self.note_flash_full();
+            }
             self.evict_lost(at);
         }
         false

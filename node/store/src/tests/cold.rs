@@ -474,3 +474,29 @@ fn an_edit_of_a_long_string_keeps_the_pages_that_it_has_not_touched() {
     assert!(held().as_bytes() == bytes && held().hash() == Value::hash_of(&bytes));
     store.check();
 }
+
+#[tokio::test]
+async fn a_full_log_takes_no_extra_copies_and_keeps_popular_ones_through_its_laps() {
+    let (store, home) = (lru_on_flash(&device(4 * MIB)), Vnode(1));
+    store.share_keys(|vnode| if vnode == home { Role::Home } else { Role::Other });
+    let held = |numbers: std::ops::Range<u64>| {
+        numbers.filter(|it| store.holds(HERE, store.hash(&name(*it)))).count()
+    };
+    fill(&store, 0..500).await;
+    assert_eq!(held(0..500), 500, "there is room");
+    assert!((0..10).all(|number| !store.note_popular((HERE, store.hash(&name(number))), 2, false)));
+    for number in 500..3_000 {
+        store.put(
+            home,
+            &key(&format!("home{number}")),
+            value(1, None, noise(number, 4096)),
+            Cause::User,
+            NOW,
+        );
+        fill(&store, number..number + 1).await;
+    }
+    assert!(held(10..3_000) < 30, "{}", held(10..3_000));
+    assert!(is_on_flash(&store, &name(0)));
+    assert_eq!(readable(&store, 0..10).await, 10);
+    store.check();
+}

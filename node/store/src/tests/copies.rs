@@ -8,11 +8,18 @@ const BYTES: u64 = 1 << 20;
 const VALUES: usize = 1_600;
 /// The vnode whose home is another owner.
 const THERE: Vnode = Vnode(1);
+/// The vnode in which this owner is the partner of the home.
+const BESIDE: Vnode = Vnode(2);
 const LATER: Option<UnixMillis> = Some(UnixMillis(NOW.0 + 3_600_000));
 
 fn sharing(policy: MemoryPolicy) -> Store {
     let store = store_with(policy, BYTES, 0.05);
-    store.share_keys(|vnode| vnode == THERE);
+    store.share_keys(|vnode| match vnode {
+        THERE => Role::Other,
+        BESIDE => Role::Partner,
+        _ => Role::Home,
+    });
+    store.follow_default_levels(|key, _| key.starts_with(b"session"));
     assert!(store.take_hits().now_or_never().unwrap().popular.is_empty());
     store
 }
@@ -51,6 +58,103 @@ fn extra_copies_stay_while_there_is_room_and_then_go_before_all_others() {
         assert_eq!(count_held(&store, HERE, &home), home.len(), "{policy}");
         assert_eq!([&read, &extra].map(|keys| count_held(&store, THERE, keys)), [50, 0], "{policy}");
     }
+}
+
+#[test]
+fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
+    let text = |text: &'static str| Value::new(text).unwrap();
+    let set = |second| value(second, LATER, "a");
+    let edit = |ballot, to| Entry::edit(tag(1), tag(ballot), Some((text(to), LATER)));
+    let touch = || Entry::live(tag(1), 1, LATER, text("a")).touched_at(tag(2));
+    let (one, quorum) = ((Cause::User, Holders::Several), (Cause::User, Holders::Quorum));
+    let hint = (Cause::Hint, Holders::Unknown);
+    let cases = [
+        ("set at one", vec![(set(1), one), (set(2), one)], false),
+        ("edit at one", vec![(edit(2, "a"), one)], false),
+        ("set at quorum", vec![(set(1), quorum)], true),
+        ("raised", vec![(set(1), one), (edit(2, "b"), quorum)], true),
+        ("lowered", vec![(set(1), quorum), (edit(2, "b"), one)], false),
+        ("touched at quorum", vec![(set(1), one), (touch(), quorum)], false),
+        ("touched at one", vec![(set(1), quorum), (touch(), one)], true),
+        ("expiry edited at quorum", vec![(set(1), one), (edit(2, "a"), quorum)], false),
+        ("expiry edited at one", vec![(set(1), quorum), (edit(2, "a"), one)], true),
+        ("page by hint", vec![(set(1), hint)], false),
+        ("session by hint", vec![(set(1), hint)], true),
+    ];
+    for (policy, store) in each_by_use() {
+        write(&store, THERE, &keys("fill", 2 * VALUES));
+        let (vnodes, named) =
+            ([HERE, BESIDE, THERE], |name, vnode: Vnode| key(&format!("{name}{}", vnode.0)));
+        for (vnode, (name, changes, _)) in
+            vnodes.into_iter().flat_map(|vnode| cases.iter().map(move |case| (vnode, case)))
+        {
+            for (entry, (cause, holders)) in changes {
+                store.put_copy(vnode, &named(name, vnode), entry, *cause, *holders, NOW);
+                store.see_for(Purpose::Compare, (vnode, named(name, vnode).as_bytes()), NOW, |_| true);
+            }
+        }
+        write(&store, THERE, &keys("flood", 2 * VALUES));
+        for (name, _, has_two) in &cases {
+            let held = vnodes.map(|vnode| store.holds(vnode, store.hash(&named(name, vnode))));
+            assert_eq!(held, [true, *has_two, false], "{policy}: {name}");
+        }
+    }
+}
+
+#[test]
+fn a_new_expiry_of_an_evicted_value_needs_no_value() {
+    let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", 3 * VALUES / 2));
+    store.seal(THERE, Tag::FIRST);
+    write(&store, THERE, &keys);
+    let touch = |of, expiry| Version { touch: 1, touched_at: Some(tag(3)), ..value(of, expiry, "v").rank() };
+    let renews = |key, version| store.renew(THERE, key, &version, Holders::Quorum, NOW);
+    let unseen = key("unseen");
+    assert!(
+        !renews(&unseen, touch(1, LATER)) && !renews(&keys[0], touch(2, LATER)),
+        "it has missed these values"
+    );
+    assert!(!renews(&keys[0], touch(1, None)), "a key without an expiry may need all its copies");
+    assert!(renews(&keys[0], touch(1, LATER)));
+    assert_eq!(store.look(THERE, &keys[0], NOW), Found::Ghost(touch(1, LATER)));
+    store.check();
+}
+
+#[test]
+fn the_hits_of_one_burst_count_once() {
+    let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", 2));
+    write(&store, HERE, &keys[..1]);
+    store.take_hits().now_or_never().unwrap();
+    write(&store, HERE, &keys[1..]);
+    let is_popular_after_burst = |second: u64| {
+        assert!((0..4).all(|_| store.get(HERE, &keys[1], UnixMillis(NOW.0 + 1_000 * second)).is_some()));
+        store.popular_hits(store.hash(&keys[1])).is_some()
+    };
+    assert_eq!([0, 2, 4].map(is_popular_after_burst), [false, false, true]);
+}
+
+#[test]
+fn new_keys_get_more_time_once_some_were_lost_before_their_first_read() {
+    let store = sharing(MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu));
+    let (pages, new, entry) = (keys("page", VALUES), keys("new", 6 * VALUES), value(1, LATER, vec![0; 400]));
+    write(&store, HERE, &pages);
+    let mut lost = Vec::new();
+    for (number, (key, page)) in new.iter().zip(pages.iter().cycle()).enumerate() {
+        _ = store.get(HERE, page, NOW);
+        store.put(HERE, key, entry.clone(), Cause::User, NOW);
+        let session = number.checked_sub(VALUES / 4).filter(|it| it % 50 == 0);
+        lost.extend(session.filter(|it| store.get(HERE, &new[*it], NOW).is_none()));
+    }
+    assert!((1..20).contains(&lost.len()), "{lost:?}");
+}
+
+#[test]
+fn a_sample_tells_which_part_of_the_values_some_vnodes_have() {
+    let store = store_with(MemoryPolicy::AllKeys(EvictionPolicy::Lru), 16 * BYTES, 0.05);
+    let share = || store.share_of_values(shoal_proto::types::Keyspace::FIRST, |vnode| vnode == HERE);
+    assert_eq!(share(), None);
+    write(&store, HERE, &keys("home", 16_000));
+    write(&store, THERE, &keys("extra", 4_000));
+    assert!((0.78..0.82).contains(&share().unwrap()));
 }
 
 #[test]
@@ -103,11 +207,13 @@ fn among_even_reads_only_a_key_far_above_the_average_is_popular() {
     write(&store, HERE, &keys);
     assert!(store.take_hits().now_or_never().unwrap().popular.is_empty());
     let popular_after = |keys: &[Key], hits| {
-        assert!(keys.iter().cycle().take(hits * keys.len()).all(|key| store.get(HERE, key, NOW).is_some()));
+        for now in (1..=hits).map(|turn| UnixMillis(NOW.0 + turn * 2_000)) {
+            assert!(keys.iter().all(|key| store.get(HERE, key, now).is_some()));
+        }
         keys.iter().filter(|key| store.popular_hits(store.hash(key)).is_some()).count()
     };
     assert!(popular_after(&keys, 3) < VALUES / 100);
-    assert_eq!(popular_after(&keys[..10], 12), 10);
+    assert_eq!(popular_after(&keys[..10], 15), 10);
 }
 
 #[test]
@@ -192,7 +298,7 @@ fn a_table_that_grows_in_a_full_store_displaces_values_at_once() {
     let newest = keys.last().unwrap();
     let growths: [(&str, &dyn Fn()); 4] = [
         ("read times", &|| _ = store.last_read(newest.as_bytes())),
-        ("recent hits", &|| store.share_keys(|_| false)),
+        ("recent hits", &|| store.share_keys(|_| Role::Home)),
         ("more recent hits", &|| _ = store.take_hits().now_or_never().unwrap()),
         ("refetches", &|| _ = store.serve_refetch(HERE, store.hash(newest), tag(8), NOW)),
     ];

@@ -49,7 +49,7 @@ fn tick(store: &Store, now: UnixMillis) -> Vec<usize> {
         _ = (store.stats(), store.tier_stats(), store.keyspace_sizes(), store.shard_sizes());
         _ = (store.pressure(), store.guarded_pressure(), store.is_short_of_reserve(), store.has_trees());
         _ = (store.take_lost(), store.evicted_in_doubt(), store.newest_forgotten());
-        store.share_keys(|_| false);
+        store.share_keys(|_| Role::Home);
     }));
     all
 }
@@ -80,7 +80,7 @@ fn a_pass_and_an_idle_second_cost_a_store_of_1_tib_no_more_than_its_keys_account
         let sum = |steps: Vec<usize>| steps.into_iter().sum::<usize>();
         let second =
             |first: u64| (0..10).flat_map(|n| tick(&store, later(first + 100 * n))).collect::<Vec<_>>();
-        store.share_keys(|_| false);
+        store.share_keys(|_| Role::Home);
         let start = second(0);
         assert!(start.iter().all(|locks| *locks <= VISITED_AT_ONCE), "the first visits come in steps");
 

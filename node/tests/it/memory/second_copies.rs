@@ -1,8 +1,11 @@
-//! A full cluster with default settings keeps its popular keys and its locks.
+//! A full cluster with default settings keeps its popular keys, its locks and what a quorum has written.
 
-use crate::support::{
-    cluster::{TestCluster, ask, eventually},
-    raw::http_get,
+use crate::{
+    members::recovery::shoal,
+    support::{
+        cluster::{TestCluster, ask, eventually},
+        raw::http_get,
+    },
 };
 use redis::Value;
 use shoal_node::store::{EvictionPolicy, MemoryPolicy};
@@ -82,6 +85,60 @@ async fn popular_keys_get_their_second_copies_back_and_outlive_two_deaths() {
     eventually("the survivors copy them without a read", async || [1, 2].map(pages) == [POPULAR; 2]).await;
     cluster.kill_node(1).await;
     assert_eq!(each(&cluster, 2, POPULAR, "GET page:#").await, POPULAR);
+}
+
+/// Runs each command for a few keys of its name, and waits until a full cache has left them so many copies.
+async fn expect_copies(cluster: &TestCluster, rows: &[(&str, &str, usize)]) {
+    const KEYS: usize = 3;
+    for (name, command, _) in rows {
+        let command = command.replace('@', &format!("{name}:#")).replace('+', &"x".repeat(66_000));
+        assert_eq!(each(cluster, 0, KEYS, &command).await, KEYS);
+    }
+    // Each flood is deleted again, so that nodes evict nothing but extra copies.
+    let mut turn = 0;
+    eventually("only the copies of each level are left", async || {
+        turn += 1;
+        flood(cluster, &format!("cold{turn}"), 5 * VALUES / 4).await;
+        each(cluster, 0, 5 * VALUES / 4, &format!("DEL cold{turn}:#")).await;
+        rows.iter().all(|(name, _, copies)| with_copies(cluster, name, KEYS, *copies) == KEYS)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_level_decides_how_many_copies_stay_whatever_the_command_and_the_size() {
+    let cluster = start(EvictionPolicy::Lru).await;
+    let rows = [
+        ("page", "SET @ v", 1),
+        ("page", "EXPIRE @ 900", 1),
+        ("large", "SET @ +", 1),
+        ("session", "CL QUORUM SET @ v", 2),
+        ("session", "EXPIRE @ 900", 2),
+        ("cart", "CL QUORUM SET @ +", 2),
+        ("count", "INCR @", 2),
+    ];
+    expect_copies(&cluster, &rows).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edits_at_one_keep_one_copy_which_reads_find_in_spite_of_misses_at_one() {
+    let cluster = start(EvictionPolicy::Lru).await;
+    assert_eq!(shoal(&cluster, "level set --database 0 --async").await.code, Some(0));
+    eventually("all nodes know the level", async || {
+        (0..3).all(|i| cluster.node(i).local().cluster.view().has_edits_at_one())
+    })
+    .await;
+    expect_copies(&cluster, &[("page", "SET @ v", 1)]).await;
+    expect_copies(
+        &cluster,
+        &[("hash", "HSET @ a 1", 1), ("added", "SET @ v NX", 1), ("count", "CL QUORUM INCR @", 2)],
+    )
+    .await;
+    for node in 0..3 {
+        for read in ["GET page:#", "HGET hash:# a", "GET added:#"] {
+            assert_eq!(each(&cluster, node, 3, read).await, 3, "{read}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -180,6 +180,20 @@ async fn a_small_region_evicts_alone_and_leaves_a_gap_when_it_cannot_keep_its_de
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_standby_fetches_the_keys_again_that_have_become_popular() {
+    let mut regions =
+        [256, 16].map(|mib| Region::new(1, &format!("{SMALL} --max-memory {mib}MiB --eviction-policy lru")));
+    let _cut = link(&mut regions).await;
+    let ([eu, us], popular) = (&regions, keys("popular", 0..10));
+    fill(eu, &popular, VALUE_BYTES).await;
+    until("us has the keys", async || held(us, &popular).await == popular.len()).await;
+    fill(eu, &keys("cold", 0..160), 128 << 10).await;
+    compared(&regions).await;
+    assert_eq!(held(us, &popular).await, 0);
+    until("us has them again", async || held(eu, &popular).await == held(us, &popular).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_change_crosses() {
     let mut regions = [0, 1].map(|_| Region::new(1, &format!("{SMALL} --region-invalidate page:")));
     let _cut = link(&mut regions).await;

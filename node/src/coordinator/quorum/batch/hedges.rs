@@ -1,7 +1,8 @@
 //! Chooses the owner that a read asks, and asks another if that one is late.
 //!
 //! A read asks this node first, unless it is behind. Then come the living owners that are ready and not slow: first the prompt ones,
-//! then those in its own zone, and among equals one to which a message is about to leave.
+//! then those in its own zone, and among equals one to which a message is about to leave. In a full cache the home comes first among
+//! equals, and a quorum begins with the home and its partner.
 //!
 //! It hedges as soon as an owner is late and another is prompt. If all are late, the cause is this node or the load, and a hedge would
 //! only add to it. After `read_patience` it asks another owner in any case. All hedges spend from the node's budget.
@@ -13,10 +14,10 @@ use crate::{
     coordinator::{
         late_owners::LateOwners,
         order_timeout,
-        quorum::{Places, each_place, first_owner::rank, places_of},
+        quorum::{Places, each_place, places_of},
     },
     mutant,
-    replica::home,
+    replica::owners::{Prospect, home, rank},
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::Link;
@@ -62,14 +63,17 @@ impl Driver<'_, '_> {
             return Some(Choice { place, owner: owners[place], is_own: is_own(place), timeout: None });
         }
         let own = each_place(among).find(|place| is_own(*place));
-        if let Some(place) = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind()) {
+        let local = &self.batch.coordinator.replicas.local;
+        let (is_behind, unlikely) = (local.vnodes.is_behind(), self.unlikely_holders());
+        if let Some(place) = own.filter(|place| !is_behind && unlikely & 1 << place == 0) {
             return Some(Choice { place, owner: owners[place], is_own: true, timeout: None });
         }
         if let Some(home) = self.needed_home().filter(|home| among & 1 << home.place != 0) {
             return Some(home);
         }
         let follows_edit = self.follows_edit();
-        let may_spread = !follows_edit && !matches!(self.request.job, Job::Query(_));
+        let may_spread =
+            !follows_edit && !local.cluster_evicts() && !matches!(self.request.job, Job::Query(_));
         let is_usual = may_spread && own.is_none() && self.request.links.is_none();
         let candidates =
             each_place(among).fold(0, |bits, place| bits | 1_u64.rotate_left(owners[place].into()));
@@ -83,7 +87,12 @@ impl Driver<'_, '_> {
         let place = each_place(among).min_by_key(|place| {
             let owner = owners[*place];
             let is_leaving = may_spread && links.to(owner).is_some_and(|it| it.of(vnode).is_leaving());
-            (is_own(*place), rank(view, owner, late.lateness(owner, now), links.is_near(owner)), !is_leaving)
+            let prospect = Prospect {
+                lateness: late.lateness(owner, now),
+                may_lack_key: unlikely & 1 << place != 0,
+                is_near: links.is_near(owner),
+            };
+            (is_own(*place) && is_behind, rank(view, owner, prospect), !is_leaving)
         })?;
         let (owner, is_own, timeout) = (owners[place], is_own(place), late.timeout(owners[place]));
         if is_usual {
@@ -205,6 +214,17 @@ impl Driver<'_, '_> {
             false => (!late.is_late(owner, now), late.timeout(owner)),
         };
         is_prompt.then_some(Choice { place, owner, is_own: false, timeout })
+    }
+
+    /// The owners that a read of several copies asks last. If one of them lacked the key, it would take a repair or a round.
+    #[inline]
+    fn unlikely_holders(&self) -> Places {
+        if !matches!(&self.request.stage, Stage::Reading(read) if read.terms.required > 1) {
+            return 0;
+        }
+        let (view, vnode) = (self.view(), self.request.vnode);
+        let unlikely = self.batch.coordinator.replicas.local.unlikely_holders(view, vnode);
+        places_of(view.owners(vnode), |owner| unlikely.contains(&owner))
     }
 
     /// See [`Terms::leader`](crate::coordinator::quorum::read::Terms::leader).

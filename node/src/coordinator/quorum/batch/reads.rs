@@ -96,7 +96,9 @@ impl Driver<'_, '_> {
             terms.also = places_of(view.owners(vnode), |it| view.member(it).live && view.is_ready(it));
         }
         if levels.miss == Some(Consistency::One) {
-            terms.believed = self.caught_up();
+            let local = &self.batch.coordinator.replicas.local;
+            terms.believed = self.caught_up()
+                & places_of(view.owners(vnode), |it| !local.defers_to_home(view, vnode, Some(it)));
         } else if levels.miss.is_none()
             && self.batch.coordinator.replicas.local.is_sure_of_misses(vnode, self.batch.now.millis())
         {

@@ -169,7 +169,12 @@ impl Driver<'_, '_> {
             }
             let (to, cause) =
                 (Address { view, vnode, owner, key }, if is_repair { Cause::Repair } else { Cause::User });
-            let mut told = coordinator.deliveries.send(to, change.clone(), cause, self.deadline());
+            let mut told = coordinator.deliveries.send_at_level(
+                to,
+                change.clone(),
+                (cause, is_above_one),
+                self.deadline(),
+            );
             match told.try_recv() {
                 Ok(outcome) => is_stale |= self.hear_write(&mut writing.attempt, place, outcome),
                 Err(_) if is_awaited => self.await_delivery(asked, told),

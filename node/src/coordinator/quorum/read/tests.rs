@@ -164,3 +164,22 @@ proptest! {
         prop_assert_eq!(step, if resolution.lagging.is_empty() { Step::Done } else { repair });
     }
 }
+
+#[test]
+fn at_one_an_evicted_edit_hides_only_older_versions() {
+    let edit = |ballot| Entry::edit(tag(1), tag(ballot), Some((Value::new("v").unwrap(), None)));
+    let brief = Vote { evicted: Some(tag(5)), ..nothing() };
+    let detailed = Vote { version: Some(edit(5).rank().expired()), evicted: Some(tag(1)), ..nothing() };
+    for evicted in [brief, detailed] {
+        let finds = |held: Entry| {
+            let mut read = Read::new(at(Consistency::One), Mode::Brief);
+            for (place, vote) in [evicted, holds(&held)].iter().enumerate() {
+                assert!(matches!(read.next(NOW), Step::Ask(_)));
+                read.ask(place, false);
+                read.count(place, vote, place == 1);
+            }
+            read.found().is_some()
+        };
+        assert_eq!([entry(1, None), edit(4), edit(5), edit(6)].map(finds), [false, false, true, true]);
+    }
+}

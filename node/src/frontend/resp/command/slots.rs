@@ -131,11 +131,15 @@ pub(super) fn share(frontend: &RespFrontend, session: &Session, entries: u64) ->
         return entries;
     }
     let info = &*frontend.info;
+    let own = Vec::from_iter(own_slots(info, EVERY_SLOT).iter());
+    if let Some(share) = info.share_of_slots(session.keyspace, &own) {
+        return (entries as f64 * share).round() as u64;
+    }
     let me = info.me().node_id;
     let held =
         info.slot_ranges().into_iter().filter(|range| range.owners.iter().any(|owner| owner.node_id == me));
     let held: u64 = held.map(|range| u64::from(range.end - range.start) + 1).sum();
-    (entries * own_slots(info, EVERY_SLOT).iter().count() as u64).div_ceil(held.max(1))
+    (entries * own.len() as u64).div_ceil(held.max(1))
 }
 
 /// `CLUSTER SLOT-STATS SLOTSRANGE start end | ORDERBY KEY-COUNT [LIMIT limit] [ASC | DESC]`
