@@ -100,7 +100,8 @@ impl Shard {
         match (&self.copies, cause) {
             (Some(Copies { lists, .. }), Cause::User) if new.is_extra && !new.is_spared => {
                 // A move waits for the memory of both neighbours, and the order matters only in a full store.
-                if self.agreement.evicts_shared_keys() && self.entries.list(at) != lists.popular {
+                let is_full = self.agreement.evicts_shared_keys();
+                if is_full && self.entries.list(at) != lists.popular {
                     self.entries.move_first(at, lists.extra);
                 }
             }

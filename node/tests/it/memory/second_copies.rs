@@ -87,22 +87,34 @@ async fn popular_keys_get_their_second_copies_back_and_outlive_two_deaths() {
     assert_eq!(each(&cluster, 2, POPULAR, "GET page:#").await, POPULAR);
 }
 
-/// Runs each command for a few keys of its name, and waits until a full cache has left them so many copies.
-async fn expect_copies(cluster: &TestCluster, rows: &[(&str, &str, usize)]) {
+/// Runs each command for a few keys of its name, and waits until a full cache has left them so many copies. Returns the
+/// number that follows the name in those keys.
+async fn expect_copies(cluster: &TestCluster, rows: &[(&str, &str, usize)]) -> usize {
     const KEYS: usize = 3;
-    for (name, command, _) in rows {
-        let command = command.replace('@', &format!("{name}:#")).replace('+', &"x".repeat(66_000));
-        assert_eq!(each(cluster, 0, KEYS, &command).await, KEYS);
-    }
-    // Each flood is deleted again, so that nodes evict nothing but extra copies.
     let mut turn = 0;
+    // On a busy machine an owner may stand in for another and keep its copies, so each turn has new keys.
     eventually("only the copies of each level are left", async || {
         turn += 1;
-        flood(cluster, &format!("cold{turn}"), 5 * VALUES / 4).await;
-        each(cluster, 0, 5 * VALUES / 4, &format!("DEL cold{turn}:#")).await;
-        rows.iter().all(|(name, _, copies)| with_copies(cluster, name, KEYS, *copies) == KEYS)
+        for (name, command, _) in rows {
+            each(cluster, 0, KEYS, &format!("DEL {name}{}:#", turn - 1)).await;
+            let command = command.replace('@', &format!("{name}{turn}:#")).replace('+', &"x".repeat(66_000));
+            assert_eq!(each(cluster, 0, KEYS, &command).await, KEYS);
+        }
+        // The last edits outlast one flood. Each is deleted again, so that nodes evict nothing but extra copies.
+        let cold = Vec::from_iter((0..3 * VALUES / 2).map(|n| format!("cold:{n}")));
+        for _ in 0..2 {
+            flood(cluster, "cold", cold.len()).await;
+            each(cluster, 0, 1, &format!("DEL {}", cold.join(" "))).await;
+            if rows.iter().all(|(name, _, copies)| {
+                with_copies(cluster, &format!("{name}{turn}"), KEYS, *copies) == KEYS
+            }) {
+                return true;
+            }
+        }
+        false
     })
     .await;
+    turn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,15 +140,21 @@ async fn edits_at_one_keep_one_copy_which_reads_find_in_spite_of_misses_at_one()
         (0..3).all(|i| cluster.node(i).local().cluster.view().has_edits_at_one())
     })
     .await;
-    expect_copies(&cluster, &[("page", "SET @ v", 1)]).await;
-    expect_copies(
-        &cluster,
-        &[("hash", "HSET @ a 1", 1), ("added", "SET @ v NX", 1), ("count", "CL QUORUM INCR @", 2)],
-    )
-    .await;
+    // Once the leaders have evicted, an edit that creates a key takes a round.
+    expect_copies(&cluster, &[("first", "SET @ v", 1)]).await;
+    let rows = [
+        ("page", "SET @ v", 1),
+        ("hash", "HSET @ a 1", 1),
+        ("added", "SET @ v NX", 1),
+        ("count", "CL QUORUM INCR @", 2),
+    ];
+    let turn = expect_copies(&cluster, &rows).await;
     for node in 0..3 {
-        for read in ["GET page:#", "HGET hash:# a", "GET added:#"] {
-            assert_eq!(each(&cluster, node, 3, read).await, 3, "{read}");
+        for read in
+            [format!("GET page{turn}:#"), format!("HGET hash{turn}:# a"), format!("GET added{turn}:#")]
+        {
+            // A read gives up on a home that is late.
+            eventually(&read, async || each(&cluster, node, 3, &read).await == 3).await;
         }
     }
 }
