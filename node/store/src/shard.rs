@@ -401,6 +401,12 @@ impl Shard {
         if let Some(outcome) = barred.or_else(|| (!is_tombstone).then(|| closed(self)).flatten()) {
             return outcome;
         }
+        if !matches!(cause, Cause::User | Cause::Rebuild)
+            && known.is_some_and(|at| self.was_missed_by_edit(at, entry))
+        {
+            self.put_eviction_record(place.vnode, place.hash, entry.rank(), holders, now);
+            return PutOutcome::Unchanged { was_live };
+        }
         if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, known, entry) {
             if entry.rank().ballot().is_none() {
                 self.put_eviction_record(place.vnode, place.hash, entry.rank(), holders, now);

@@ -1,7 +1,8 @@
 //! Leaves a [doubt](crate::doubts) for the owners without which a round takes a key for missing.
 //!
 //! The round's edit outranks all settled values. A later value leaves eviction records, on which the edit builds, but a busy cache drops
-//! those. The unheard owner's copy of such a value would then undo the edit.
+//! those. The unheard owner's copy of such a value would then undo the edit. Until the doubt arrives, the owners that hold the edit
+//! take no repair with that value (`store/src/shard/doubts.rs`).
 //!
 //! **Rejected:** giving the edit a larger tag. If it stayed undecided on one owner, it would outrank the decided edits that follow.
 

@@ -21,6 +21,18 @@ impl Shard {
         }
     }
 
+    /// Whether `entry` may be a value that this owner had evicted and forgotten when it accepted the edit at `at`, which ranks below it.
+    ///
+    /// Such a value stays evicted here. The owner that has returned with it may not have its doubt yet, and a copy would vouch for it.
+    pub(super) fn was_missed_by_edit(&self, at: Loc, entry: &Entry) -> bool {
+        let version = entry.rank();
+        !version.dead
+            && !self.spared.includes(entry)
+            && Some(version.stamp()) <= self.newest_dropped_record
+            && Some(version.stamp()) < self.entries.rank(at).local_ballot()
+            && version.ballot().is_none()
+    }
+
     #[cold]
     fn is_in_doubt(&self, vnode: Vnode, at: Loc) -> bool {
         self.is_live(at)

@@ -45,6 +45,22 @@ fn count_held(store: &Store, vnode: Vnode, keys: &[Key]) -> usize {
 }
 
 #[test]
+fn no_repair_brings_back_a_forgotten_value_that_an_edit_has_found_missing() {
+    let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", 4 * VALUES));
+    store.seal(HERE, Tag::FIRST);
+    write(&store, HERE, &keys);
+    for (key, cause) in keys.iter().zip([Cause::Repair, Cause::Round, Cause::Hint]) {
+        assert_eq!(store.look(HERE, key, NOW), Found::Nothing);
+        store.put(HERE, key, Entry::edit(Tag::FIRST, tag(5), None), Cause::User, NOW);
+        store.put(HERE, key, value(1, LATER, "old"), cause, NOW);
+        assert!(matches!(store.look(HERE, key, NOW), Found::Ghost(_)), "{cause:?}");
+        store.put(HERE, key, value(6, LATER, "new"), cause, NOW);
+        assert!(store.holds(HERE, store.hash(key)), "{cause:?}");
+    }
+    store.check();
+}
+
+#[test]
 fn extra_copies_stay_while_there_is_room_and_then_go_before_all_others() {
     for (policy, store) in each_by_use() {
         let (home, read, extra) = (keys("home", VALUES / 2), keys("read", 50), keys("extra", VALUES / 4));
