@@ -223,11 +223,11 @@ impl Coordinator {
     /// The owner that is to run a query on `key`. Just after an edit, only the first one is sure to have that.
     fn least_late(&self, view: &Arc<ClusterView>, plan: &Plan, key: &Key) -> Option<u16> {
         let (links, now) = (self.replicas.peers.links_of(view), Instant::now());
-        let late =
-            self.late_owners(&links, plan.vnode).unless(self.edited.has(view, key.as_bytes(), self.now()));
+        let follows_edit = self.edited.has(view, key.as_bytes(), self.now());
+        let late = self.late_owners(&links, plan.vnode).unless(follows_edit);
         let owners = plan.owners.iter().copied().filter(|owner| self.replicas.can_ask(view, *owner));
         owners.min_by_key(|owner| {
-            let (lateness, is_near) = (late.lateness(*owner, now), links.is_near(*owner));
+            let (lateness, is_near) = (late.lateness(*owner, now), links.is_near(*owner, follows_edit));
             rank(view, *owner, Prospect { lateness, is_near, ..Prospect::default() })
         })
     }

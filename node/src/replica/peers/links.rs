@@ -25,10 +25,11 @@ impl Links {
         Arc::new(Self { view, members, near })
     }
 
-    /// Whether the member at `owner` stands in this node's zone.
+    /// Whether the member at `owner` stands in this node's zone. A leader does not know the zone of a gateway, and so waits for no
+    /// owner there. A gateway's read that `follows_edit` must therefore prefer none.
     #[inline]
-    pub(crate) fn is_near(&self, owner: u16) -> bool {
-        self.near[usize::from(owner)]
+    pub(crate) fn is_near(&self, owner: u16, follows_edit: bool) -> bool {
+        self.near[usize::from(owner)] && !(follows_edit && self.view.my_index().is_none())
     }
 
     #[inline]
@@ -66,12 +67,13 @@ mod tests {
     use shoal_membership::{Cluster, NodeInfo};
 
     #[test]
-    fn a_gateway_knows_which_members_are_in_its_zone() {
+    fn a_gateway_prefers_the_members_in_its_zone_unless_they_may_lack_its_edit() {
         let member = cluster_of(3, 3, 8);
         for (zone, is_near) in [(member.me().zone, true), ("far".into(), false)] {
             let gateway = Cluster::new(NodeInfo { node_id: node_id(3), zone, ..member.me() });
             gateway.publish_record(member.view().record().unwrap().clone());
-            assert_eq!(Links::new(gateway.view(), &BTreeMap::new()).is_near(0), is_near);
+            let links = Links::new(gateway.view(), &BTreeMap::new());
+            assert_eq!([links.is_near(0, false), links.is_near(0, true)], [is_near, false]);
         }
     }
 }

@@ -90,7 +90,7 @@ impl Driver<'_, '_> {
             let prospect = Prospect {
                 lateness: late.lateness(owner, now),
                 may_lack_key: unlikely & 1 << place != 0,
-                is_near: links.is_near(owner),
+                is_near: links.is_near(owner, follows_edit),
             };
             (is_own(*place) && is_behind, rank(view, owner, prospect), !is_leaving)
         })?;
