@@ -73,7 +73,7 @@ impl Join {
             self.node_id.is_some() || self.target.node.len() <= 1,
             "--node must name only the node that is to join; with several, name it as in `shoal join NODE_ID`"
         );
-        let remote = Remote::connect(&self.target, None).await?;
+        let remote = Remote::connect_for_change(&self.target).await?;
         let node = match self.node_id {
             Some(node) => node,
             None => remote.status().await?.node_id,
@@ -93,7 +93,7 @@ impl Leave {
             self.target.node.len() <= 1,
             "--node must name only the node that is to leave; with several, name it as in `shoal remove NODE_ID`"
         );
-        let remote = Remote::connect(&self.target, None).await?;
+        let remote = Remote::connect_for_change(&self.target).await?;
         let node = remote.status().await?.node_id;
         let status = remove(&remote, &node, self.accept_loss).await?;
         // What it keeps for others should not be lost with it; but some of them may never be back.
@@ -107,7 +107,7 @@ impl Leave {
 
 impl Remove {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let remote = Remote::connect(&self.target, None).await?;
+        let remote = Remote::connect_for_change(&self.target).await?;
         let status = remove(&remote, &self.node_id, self.accept_loss).await?;
         report(&self.target, &status, &self.node_id, "removed")
     }
@@ -115,7 +115,7 @@ impl Remove {
 
 impl Replicas {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let remote = Remote::connect(&self.target, None).await?;
+        let remote = Remote::connect_for_change(&self.target).await?;
         let mut replicas = remote.status().await?.replicas;
         while replicas != self.replicas {
             let begun = remote.set_replicas(self.replicas).await?.epoch;

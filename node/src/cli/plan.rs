@@ -49,7 +49,7 @@ struct Member {
 
 impl Plan {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let remote = Remote::connect(&self.target, None).await?;
+        let remote = Remote::connect_for_change(&self.target).await?;
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect();
         let request = PlanRequest {
             join: names(&self.join),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 /// Longer than nodes take by default, so that a node's own reason arrives before we give up.
 const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE_PER_NODE: Duration = Duration::from_millis(300);
 
 /// Said after the reasons why no node was reached.
 const UNREACHED: &str = "is a node running there, and is this its gRPC address (by default port 7381)?";
@@ -53,6 +54,15 @@ impl Remote {
     /// The same for calls that may take up to `timeout`.
     pub(crate) async fn connect_within(target: &Target, timeout: Duration) -> anyhow::Result<Self> {
         Self::open(target, timeout, None).await
+    }
+
+    /// The same for a change of members. All members take part in its start, so a large cluster gets longer.
+    pub(crate) async fn connect_for_change(target: &Target) -> anyhow::Result<Self> {
+        let remote = Self::connect(target, None).await?;
+        match PATIENCE_PER_NODE * remote.status().await?.nodes.len() as u32 {
+            timeout if timeout > PATIENCE => Self::connect_within(target, timeout).await,
+            _ => Ok(remote),
+        }
     }
 
     async fn open(

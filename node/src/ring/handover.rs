@@ -1,4 +1,4 @@
-//! Drives a change of the members from step to step. Every member does, the first that lives before the others: a step is an
+//! Drives a change of the members from step to step. The first few living members do, one after the other: a step is an
 //! edit of the very record for which it was found to be due, so that two who take it do no harm.
 //!
 //! A new owner takes over data like a restarted one, but asks all N old owners that have adopted phase 1, because it was none of
@@ -6,7 +6,7 @@
 //! room for spared keys, those of all vnodes. A node forgets vnodes that it no longer owns.
 //!
 //! While vnodes move, writes need old and new owners, so no read misses them. Every step has its own epoch, and a majority agrees
-//! on it. Any member can take the next step.
+//! on it.
 //!
 //! **Rejected:** one epoch with several phases. One member could complete a change while another cancels it.
 //!
@@ -24,12 +24,15 @@
 //! Anti-entropy leaves out vnodes that move.
 
 use super::{
-    RingEditor,
+    RingEditor, living_before,
     stayers::{can_take_over, stayers},
     tell, turn,
 };
-use crate::{limits, mutant, replica::Replicas};
-use futures::future::join_all;
+use crate::{
+    limits, mutant,
+    replica::{Replicas, pacing::rest_after},
+};
+use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, LogGate, hooks::sometimes, ring::change};
 use shoal_proto::types::{Phase, ReplicaAnswer, ReplicaOp, RingRecord};
@@ -41,6 +44,8 @@ use std::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+/// How many members drive a change. Each asks all new owners again and again, so all members of a large cluster would starve those.
+const DRIVERS: u32 = 5;
 /// How often it is looked whether the next step is due.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long members have to answer.
@@ -99,8 +104,8 @@ impl Handovers {
         loop {
             let view = views.borrow_and_update().clone();
             self.note_change(&view);
-            let record =
-                view.record().filter(|record| record.handover().is_some() && view.my_index().is_some());
+            let drives = || view.my_index().is_some() && living_before(&view) < DRIVERS;
+            let record = view.record().filter(|record| record.handover().is_some() && drives());
             let Some(record) = record.cloned() else {
                 watch = None;
                 tokio::select! {
@@ -120,7 +125,7 @@ impl Handovers {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                _ = tokio::time::timeout(LOOK, views.changed()) => {}
+                _ = join(rest_after(&view), tokio::time::timeout(LOOK, views.changed())) => {}
             }
         }
     }

@@ -48,7 +48,12 @@ const TURN: Duration = Duration::from_secs(2);
 
 /// How long this member leaves it to those before it to do what all members can do.
 fn turn(view: &ClusterView) -> Duration {
-    TURN * view.living().range(..view.my_index().unwrap_or(0)).count() as u32
+    TURN * living_before(view)
+}
+
+/// How many living members stand before this one.
+fn living_before(view: &ClusterView) -> u32 {
+    view.living().range(..view.my_index().unwrap_or(0)).count() as u32
 }
 
 /// The reply of each voter.

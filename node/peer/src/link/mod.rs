@@ -381,7 +381,7 @@ struct Outgoing {
 enum LinkError {
     #[error("no address known")]
     NoAddress,
-    #[error("no connection within {CONNECT:?}")]
+    #[error("no connection within the timeout")]
     ConnectTimeout,
     #[error("it answers a small message and no large one, so large packets may be lost: check the MTU")]
     LargePacketsLost,

@@ -1,7 +1,7 @@
 //! Finds the nodes that gossip and cannot be dialled, as behind a firewall or with a certificate that lacks their address.
 
 use super::Peers;
-use crate::{mutant, replica::Replicas};
+use crate::{limits, mutant, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::message::Dial;
@@ -14,21 +14,19 @@ use tokio::time::{Instant, sleep};
 
 /// So many samples in a row make a complaint. Gossip has noticed a death by then.
 const SAMPLES: u8 = 5;
-const MOST_SAMPLES: u8 = 30;
-/// How long a member may dial a node on request, and how often it is asked meanwhile.
+/// The same for a member of a large cluster that is not ready, and so serves nothing yet. A zone that restarts takes long to answer all
+/// calls, and the complaints of all nodes would only flood gossip meanwhile.
+const SAMPLES_OF_STARTING: u8 = 30;
+/// How long a member may dial a node on request, and the pauses between the questions to it, which double.
 const DIAL: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_millis(400);
 /// An earlier error may be that of an old call.
 const CALLED_AGAIN: Duration = Duration::from_secs(1);
 
+/// For how many samples in a row each member has gossiped, and been out of reach.
 #[derive(Default)]
-pub(super) struct Undialled {
-    /// For how many samples in a row each member has gossiped, and been out of reach.
-    samples: BTreeMap<NodeId, u8>,
-    /// How many make a complaint: one for each of the members that have been out of reach together, if that is more than usual. A zone
-    /// that restarts takes long to answer all calls, and the complaints of all nodes would only flood gossip meanwhile.
-    needed: u8,
-}
+pub(super) struct Undialled(BTreeMap<NodeId, u8>);
 
 impl Undialled {
     /// Pure: takes a sample. A member that this node reaches `has_failed` if its bulk stream cannot be opened. Returns the members to complain of.
@@ -37,15 +35,15 @@ impl Undialled {
         view: &ClusterView,
         has_failed: impl Fn(&NodeId) -> bool,
     ) -> BTreeSet<NodeId> {
-        let counted =
-            |node: &NodeId| (node.clone(), self.samples.get(node).map_or(1, |it| it.saturating_add(1)));
+        let counted = |node: &NodeId| (node.clone(), self.0.get(node).map_or(1, |it| it.saturating_add(1)));
         let reached = view.members().iter().filter(|member| member.live).map(|member| &member.node_id);
-        self.samples = unreached(view).chain(reached.filter(|node| has_failed(node))).map(counted).collect();
-        let is_awaited = self.samples.values().any(|samples| *samples < self.needed);
-        let together = u8::try_from(self.samples.len()).unwrap_or(u8::MAX).clamp(SAMPLES, MOST_SAMPLES);
-        self.needed = if is_awaited { together.max(self.needed) } else { together };
-        let is_at_fault = is_at_fault(view);
-        let lasting = self.samples.iter().filter(|(_, samples)| **samples >= self.needed && !is_at_fault);
+        self.0 = unreached(view).chain(reached.filter(|node| has_failed(node))).map(counted).collect();
+        let (is_large, is_at_fault) = (limits::is_large_cluster(view.members().len()), is_at_fault(view));
+        let needed = |node: &NodeId| match view.nodes().get(node) {
+            Some(info) if is_large && !info.ready => SAMPLES_OF_STARTING,
+            _ => SAMPLES,
+        };
+        let lasting = self.0.iter().filter(|(node, samples)| **samples >= needed(node) && !is_at_fault);
         lasting.map(|(node, _)| node.clone()).collect()
     }
 }
@@ -93,7 +91,7 @@ impl Peers {
 
     /// Asks `member`, which may be this node, to dial `node`. Returns why that fails; nothing if the member does not tell.
     pub(crate) async fn dial_from(&self, member: &NodeId, node: &NodeId) -> Option<String> {
-        let began = Instant::now();
+        let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
         while let Some(left) = DIAL.checked_sub(began.elapsed()) {
             let reply = match member == self.cluster.view().me() {
                 true => Ok(self.dial(node)),
@@ -102,8 +100,9 @@ impl Peers {
             match reply {
                 Ok((true, _)) => break,
                 Ok((false, Some(cause))) if began.elapsed() >= CALLED_AGAIN => return Some(cause),
-                _ => sleep(LOOK_AGAIN).await,
+                _ => sleep(pause).await,
             }
+            pause = LONGEST_PAUSE.min(2 * pause);
         }
         None
     }
@@ -141,13 +140,12 @@ mod tests {
     use crate::test_support::{cluster_of, node_id};
 
     #[test]
-    fn members_that_fail_together_get_longer_and_the_last_of_them_is_still_complained_of() {
-        let (view, mut undialled) = (cluster_of(30, 3, 32).view(), Undialled::default());
-        let mut complaints = |failing: usize| {
-            undialled.judge(&view, |node| (1..=failing).any(|it| node_id(it) == *node)).len()
-        };
-        assert_eq!([10, 10, 10, 10, 10, 10, 3, 1, 1, 1].map(&mut complaints), [0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
-        assert_eq!([0, 1, 1, 1, 1, 1].map(complaints), [0, 0, 0, 0, 0, 1]);
+    fn in_a_large_cluster_only_a_member_that_is_starting_gets_longer() {
+        let (cluster, mut undialled) = (cluster_of(30, 3, 32), Undialled::default());
+        cluster.set_ready(false);
+        let has_failed = |node: &NodeId| (0..10).any(|it| node_id(it) == *node);
+        let complaints = Vec::from_iter((0..30).map(|_| undialled.judge(&cluster.view(), has_failed).len()));
+        assert_eq!([3, 4, 28, 29].map(|sample| complaints[sample]), [0, 9, 9, 10]);
     }
 
     #[test]
