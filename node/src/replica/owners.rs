@@ -53,7 +53,7 @@ pub(crate) fn without_cold_keys(view: &ClusterView, vnode: Vnode) -> Owners {
 
 /// The role of `member` in `vnode`. It prepares for its role while it rebuilds, and before a change of members ends.
 pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16) -> Role {
-    let roles = view.owner_sets(vnode).filter_map(|owners| {
+    let roles = view.owner_sets(vnode).filter(|owners| owners.contains(&member)).filter_map(|owners| {
         let candidates = owners.iter().copied().filter(|owner| *owner == member || serves(view, *owner));
         keepers(view, candidates).zip([Role::Home, Role::Partner]).find(|(keeper, _)| *keeper == member)
     });

@@ -5,11 +5,12 @@
 //! an owner goes or comes                   -> handover: all popular keys of its vnodes, the same way
 //! ```
 //!
-//! `replica/owners.rs` chooses homes and partners. Other regions get the reports too. No member gets a message until some member announces that it has evicted a value.
-//! `docs/operate/MEMORY.md` has the promises.
+//! `replica/owners.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. No member gets a
+//! message until some member announces that it has evicted a value. `docs/operate/MEMORY.md` has the promises.
 
 mod handover;
 mod reports;
+mod roles;
 
 pub(crate) use handover::before_stop;
 
@@ -23,7 +24,7 @@ use crate::{
 use futures::future::{join_all, join4};
 use shoal_membership::ClusterView;
 use shoal_peer::message::{AnnounceEviction, PeerError};
-use shoal_proto::types::{Consistency, Version, Vnode};
+use shoal_proto::types::Vnode;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -40,13 +41,9 @@ pub(crate) async fn run(
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
 ) {
-    let (replicas, cluster) = (&replicas, replicas.local.cluster.clone());
-    replicas
-        .local
-        .store
-        .follow_default_levels(move |key, version| takes_quorum(&cluster.glance(), &live, key, version));
+    let replicas = &replicas;
     let work = join4(
-        follow_roles(replicas),
+        roles::follow(replicas, live),
         announce_eviction(replicas),
         reports::send_each(replicas, regions.as_deref(), &metrics),
         replicas.peers.cores.in_background(handover::follow_owners(replicas)),
@@ -58,33 +55,9 @@ pub(crate) async fn run(
     }
 }
 
-/// Whether a request that names no level takes a quorum to make such a `version` of `key`.
-fn takes_quorum(view: &ClusterView, live: &RuntimeConfig, key: &[u8], version: &Version) -> bool {
-    let Some(settings) = view.record().map(|record| record.settings()) else { return true };
-    let level = match version.ballot() {
-        Some(_) => settings.edit_levels_of(key).edit.unwrap_or(Consistency::Quorum),
-        None => settings.level_of(key, |levels| levels.write).unwrap_or_else(|| live.write_consistency()),
-    };
-    level != Consistency::One
-}
-
 /// The owner that is told of the keys which are popular here.
 fn partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
     owners::own_partner(view, vnode).filter(|_| !mutant::active("keep_hits_to_itself"))
-}
-
-/// Tells the store which cold keys it keeps.
-async fn follow_roles(Replicas { local, .. }: &Replicas) {
-    let mut views = local.cluster.subscribe();
-    loop {
-        let view = views.borrow_and_update().clone();
-        if let Some(me) = view.my_index().filter(|_| view.members().len() > 1 || local.store.has_regions()) {
-            local.store.share_keys(|vnode| owners::role(&view, vnode, me));
-        }
-        if views.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Once this node has evicted a value, before or after its start, tells that to each living node, and again to each that has been away.

@@ -101,7 +101,9 @@ impl Coordinator {
             let newest =
                 *newest.get_or_insert_with(|| held.iter().filter_map(|(_, held)| version(held)).max());
             // An owner that has evicted the key shows no older value.
-            let holds = |held: &ReadAnswer| version(held) >= newest || held.ghost >= newest.map(|it| it.tag);
+            let holds = |held: &ReadAnswer| {
+                version(held) >= newest || (held.version.is_none() && held.ghost >= newest.map(|it| it.tag))
+            };
             lagging.extend(held.iter().filter(|(_, held)| !holds(held)).map(|(owner, _)| *owner));
             holders += held.len() - lagging.len();
             if lagging.is_empty() || Instant::now() + pause >= deadline {

@@ -101,8 +101,13 @@ impl Deliveries {
     }
 
     /// The same for a client's write that nobody waits for.
-    pub(super) fn send_later(&self, to: Address<'_>, change: Change) -> Resent {
-        self.send(to, change, Cause::User, Instant::now() + self.live.request_timeout())
+    pub(super) fn send_later(&self, to: Address<'_>, change: Change, is_above_one: bool) -> Resent {
+        self.send_at_level(
+            to,
+            change,
+            (Cause::User, is_above_one),
+            Instant::now() + self.live.request_timeout(),
+        )
     }
 
     /// Sends touches with their values to the owners that lack these. It never returns.
@@ -129,6 +134,7 @@ impl Resend for Deliveries {
         &self,
         node: &NodeId,
         (key, change): (Key, Change),
+        is_above_one: bool,
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent> {
         match (outcome, &change) {
@@ -144,7 +150,8 @@ impl Resend for Deliveries {
                 sometimes("write sent once more by itself");
                 let view = self.replicas.local.cluster.view();
                 let (owner, vnode) = (view.record()?.index_of(node)?, view.vnode_of(key.as_bytes())?);
-                let resent = self.send_later(Address { view: &view, vnode, owner, key: &key }, change);
+                let resent =
+                    self.send_later(Address { view: &view, vnode, owner, key: &key }, change, is_above_one);
                 outcome.is_ok().then_some(resent)
             }
         }

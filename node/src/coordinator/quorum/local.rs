@@ -392,7 +392,7 @@ impl Coordinator {
                         .is_ok()
                 });
             if !is_gathered {
-                drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone()));
+                drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone(), false));
             }
         }
     }

@@ -105,7 +105,7 @@ impl Sampler<'_> {
             let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
             let shows = |answer: &ReadAnswer| {
                 answer.version >= Some(version)
-                    || answer.ghost >= Some(version.tag)
+                    || (answer.version.is_none() && answer.ghost >= Some(version.tag))
                     || answer.settled >= Some(version.stamp())
             };
             let took = answered.elapsed();

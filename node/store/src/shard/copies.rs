@@ -59,7 +59,8 @@ impl Shard {
         let is_touch = version.touched_at.is_some() && version.ballot().is_none();
         let is_at_one = match (cause, holders) {
             (Cause::User, Holders::Several) if !is_touch => true,
-            (Cause::User, Holders::Quorum) if !is_touch => false,
+            // Hints are few, and the quorum may have lacked just this copy.
+            (Cause::User, Holders::Quorum) | (Cause::Hint, _) if !is_touch => false,
             _ => !self.agreement.roles.takes_quorum_by_default(place.key, &version),
         };
         let Some(at) = found.filter(|at| version.touched_at.is_some() && self.is_live(*at)) else {

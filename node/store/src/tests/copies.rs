@@ -83,7 +83,7 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
     let edit = |ballot, to| Entry::edit(tag(1), tag(ballot), Some((text(to), LATER)));
     let touch = || Entry::live(tag(1), 1, LATER, text("a")).touched_at(tag(2));
     let (one, quorum) = ((Cause::User, Holders::Several), (Cause::User, Holders::Quorum));
-    let hint = (Cause::Hint, Holders::Unknown);
+    let [hint, repair] = [Cause::Hint, Cause::Repair].map(|cause| (cause, Holders::Unknown));
     let cases = [
         ("set at one", vec![(set(1), one), (set(2), one)], false),
         ("edit at one", vec![(edit(2, "a"), one)], false),
@@ -94,8 +94,9 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
         ("touched at one", vec![(set(1), quorum), (touch(), one)], true),
         ("expiry edited at quorum", vec![(set(1), one), (edit(2, "a"), quorum)], false),
         ("expiry edited at one", vec![(set(1), quorum), (edit(2, "a"), one)], true),
-        ("page by hint", vec![(set(1), hint)], false),
-        ("session by hint", vec![(set(1), hint)], true),
+        ("page by hint", vec![(set(1), hint)], true),
+        ("page by repair", vec![(set(1), repair)], false),
+        ("session by repair", vec![(set(1), repair)], true),
     ];
     for (policy, store) in each_by_use() {
         write(&store, THERE, &keys("fill", 2 * VALUES));
