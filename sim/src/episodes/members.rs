@@ -66,6 +66,8 @@ impl Stage<'_> {
             world.set_links(&pair, true);
             pair.iter().for_each(|machine| world.cluster.tenant(*machine).region = None);
             world.settle(false).await;
+            // The others have settled, but the pair is still cut off.
+            world.state.lock().is_troubled = true;
             self.work([Work::Populate]).await;
             self.clients.work(Work::Calls(50), &pair).await;
         }

@@ -21,7 +21,11 @@ pub(super) fn registers(run: &Run) -> Vec<Violation> {
         other => other.flush(),
     });
     let edited = run.edited_keys();
-    let evidence = run.view(calls, |key| !edited.contains(&key));
+    let mut evidence = run.view(calls, |key| !edited.contains(&key));
+    if run.plan.has(Load::HotKeys) {
+        // A hot copy may answer at ONE, so that level is no quorum even where keys have one owner.
+        evidence.history.replicas = evidence.history.replicas.max(2);
+    }
     let mut violations = invariants::check_all(&evidence);
     // The floor on hits presumes steady writers, whose values no other load flushes or evicts.
     let expects_hits = run.plan.has(Load::Registers) && run.plan.has_only(&[Load::Registers, Load::HotKeys]);

@@ -174,7 +174,8 @@ impl Caller<'_> {
         if step == Step::Purge {
             world.journal.add_since(world.journal.now(), Region(Event::Purged));
         }
-        for number in 0..40 {
+        // Each of three nodes keeps two thirds of the values.
+        for number in 0..if step == Step::Purge { 40 } else { 80 } {
             let (call, key) = match step {
                 Step::Purge => (Call::Delete, key_of(&format!("{number:1000}"))),
                 _ => (Call::Set, key_of(&format!("filler {number}"))),
