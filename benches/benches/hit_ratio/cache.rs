@@ -65,7 +65,8 @@ fn place(key: u32) -> (Vnode, Key) {
 impl Cache for Shoal {
     fn get(&mut self, key: u32) -> bool {
         let (vnode, key) = place(key);
-        self.store.show(vnode, key.as_bytes(), NOW, |_| true)
+        // As in a node, only the second lookup tells the policy of a miss.
+        self.store.show(vnode, key.as_bytes(), NOW, |_| true) || self.store.get(vnode, &key, NOW).is_some()
     }
 
     fn put(&mut self, key: u32, bytes: u64) {

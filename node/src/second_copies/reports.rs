@@ -1,4 +1,5 @@
-//! Reports the keys that become popular here to their partners and to other regions, and asks the other owners about a sample of all hits.
+//! Reports the keys that become popular here to their partners and to other regions. Asks the other owners about a sample of all hits,
+//! and about the keys that this one may have lost.
 
 use super::{IDLE, TIMEOUT, partner};
 use crate::{
@@ -55,10 +56,11 @@ fn tell_regions(regions: &Regions, store: &Store, hits: &Hits, elapsed: Duration
 }
 
 /// Returns how many reports it has sent.
-async fn send(Replicas { local, peers }: &Replicas, Hits { popular, sampled, .. }: Hits) -> u32 {
+async fn send(Replicas { local, peers }: &Replicas, Hits { popular, sampled, mut missed, .. }: Hits) -> u32 {
     let (view, step) = (local.cluster.view(), sampled.len().div_ceil(limits::REPORTED_SAMPLES).max(1));
     let sampled = Vec::from_iter(sampled.into_iter().step_by(step));
-    let reports = reports(&view, popular, &sampled);
+    missed.truncate(limits::REPORTED_SAMPLES);
+    let reports = reports(&view, popular, &[&sampled[..], &missed].concat());
     let asked =
         reports.iter().map(|(to, report)| peers.ask(&view.member(*to).node_id, report.clone(), TIMEOUT));
     let replies = join_all(Vec::from_iter(asked)).await;
@@ -69,6 +71,8 @@ async fn send(Replicas { local, peers }: &Replicas, Hits { popular, sampled, .. 
             Err(_) => unknown.extend(&report.sampled),
         }
     }
+    let lost = missed.iter().filter(|key| !held.contains(key) && !unknown.contains(key));
+    lost.for_each(|(_, hash)| local.store.note_loss(*hash));
     let mut sole_hits = local.vnodes.popularity.sole_hits.lock();
     sampled.iter().filter(|key| !unknown.contains(key)).for_each(|key| sole_hits.sample(!held.contains(key)));
     reports.len() as u32

@@ -1,7 +1,8 @@
 //! Pure: tells which hits of a key belong to one *burst*, and so count as one towards its [popularity](crate::recent_hits).
 //!
 //! One request of an application often uses its key several times: it reads a session, changes a field and renews the expiry. If each
-//! counted, every key that is used at all would be popular, and would push out those that are used often.
+//! counted, every key that is used at all would be popular, and would push out those that are used often. A value that was only ever set has
+//! no bursts: each of its hits is a request of its own.
 
 use shoal_proto::types::UnixMillis;
 
@@ -58,7 +59,7 @@ impl Bursts {
         true
     }
 
-    /// Begins a burst with the write that creates a key.
+    /// Begins a burst with the edit that creates a key.
     #[inline]
     pub(crate) fn begin(&mut self, hash: u64, now: UnixMillis) {
         let new = self.burst(hash, now);

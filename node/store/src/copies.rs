@@ -14,6 +14,9 @@ pub struct Hits {
     pub popular: Vec<((Vnode, u64), u8)>,
     /// The vnodes and hashes of one hit in [`HITS_SAMPLED`](crate::limits::HITS_SAMPLED).
     pub sampled: Vec<(Vnode, u64)>,
+    /// The keys that the policy had rejected before their first read, and that nobody has stored again after a miss here. Another owner may
+    /// have served that read.
+    pub missed: Vec<(Vnode, u64)>,
     /// How many hits there were.
     pub served: u64,
 }
@@ -74,6 +77,11 @@ impl Store {
             }
         }
         hits
+    }
+
+    /// Tells the policy that no other owner holds one of the [missed](Hits::missed) keys.
+    pub fn note_loss(&self, hash: u64) {
+        self.lock_shard(hash).note_loss();
     }
 
     /// Counts the `hits` that a client's copy of a value has served.

@@ -84,6 +84,7 @@ mod list;
 mod listener;
 mod loan;
 mod long;
+mod losses;
 mod occupancy;
 mod order;
 mod policy;

@@ -267,6 +267,12 @@ fn flags(bytes: &[u8]) -> u8 {
     bytes[0] & if is_short(bytes) { EXPIRY } else { u8::MAX }
 }
 
+/// Whether its version is an edit or a change of expiry.
+#[inline]
+pub(super) fn is_touched(bytes: &[u8]) -> bool {
+    flags(bytes) & TOUCH != 0
+}
+
 /// Whether it is a value.
 #[inline]
 pub(super) fn is_value(bytes: &[u8]) -> bool {

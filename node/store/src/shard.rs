@@ -11,6 +11,7 @@ mod imports;
 mod keyspaces;
 mod listing;
 mod locks;
+mod losses;
 mod refetch;
 mod renewal;
 mod seen;
@@ -37,6 +38,7 @@ use super::{
     flash::Flash,
     index::Index,
     listener::Listening,
+    losses::Losses,
     order::{GUARDED, STUBS, TOMBSTONES},
     policy::{
         FirstReads, Policy, SPARED, Spared,
@@ -154,6 +156,7 @@ pub(super) struct Shard {
     /// Values on flash that were read once.
     read_from_flash: FirstReads,
     edited: Edited,
+    losses: Losses,
     refetches: Refetches,
     /// The bytes of victims that may still [stay](Shard::reprieve).
     reprieve: u64,
@@ -204,6 +207,7 @@ impl Shard {
             flash_full_until: 0,
             read_from_flash: FirstReads::default(),
             edited: Edited::default(),
+            losses: Losses::default(),
             refetches: Refetches::default(),
             reprieve: 0,
             lost: Sum::default(),
@@ -231,9 +235,8 @@ impl Shard {
             Some(at) => self.count_hit(at, place.hash, now),
             None => {
                 self.counters.misses += 1;
-                // The other owners miss many keys that the cluster still holds.
-                if found.is_none() && self.agreement.roles.of(place.vnode) == Role::Home {
-                    self.policy.missed(place.hash);
+                if found.is_none() {
+                    self.watch_miss(place);
                 }
             }
         }
@@ -456,7 +459,11 @@ impl Shard {
         self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));
         self.edited.note(place.hash, cause == Cause::User && entry.rank().ballot().is_some());
         self.earn_reprieve(entry.value());
-        if let Some(copies) = self.copies.as_mut().filter(|_| cause == Cause::User && !was_live) {
+        if let Some(copies) = self
+            .copies
+            .as_mut()
+            .filter(|_| cause == Cause::User && !was_live && new.fields.touched_at.is_some())
+        {
             copies.bursts.begin(place.hash, now);
         }
         let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;

@@ -9,7 +9,6 @@
 mod choice;
 mod history;
 mod lfu;
-mod losses;
 mod lru;
 mod random;
 mod s3_fifo;
@@ -42,10 +41,14 @@ pub(super) trait Policy: Send {
     /// A held value was used `times` times; of `seen`, the hits are the policy's to count.
     fn used(&mut self, entries: &mut Entries, at: Loc, hash: u64, times: u32, seen: &mut Uses);
 
-    /// A read has found no value.
-    fn missed(&mut self, hash: u64) {
+    /// Whether it has lately rejected this key before its first read.
+    fn has_rejected_unread(&self, hash: u64) -> bool {
         let _ = hash;
+        false
     }
+
+    /// Such a key has turned out to be [lost](crate::losses).
+    fn note_loss(&mut self) {}
 
     /// A value was added or lists have come to be too long: moves some between lists. `capacity` is for all values.
     fn settle(&mut self, entries: &mut Entries, capacity: u64);

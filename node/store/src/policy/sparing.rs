@@ -26,8 +26,12 @@ impl<P: Policy> Policy for Sparing<P> {
         }
     }
 
-    fn missed(&mut self, hash: u64) {
-        self.0.missed(hash);
+    fn has_rejected_unread(&self, hash: u64) -> bool {
+        self.0.has_rejected_unread(hash)
+    }
+
+    fn note_loss(&mut self) {
+        self.0.note_loss();
     }
 
     fn settle(&mut self, entries: &mut Entries, capacity: u64) {

@@ -10,11 +10,11 @@
 //! Counts fade slowly, so recency corrects them. A key that returns soon after it was rejected is admitted whatever its count.
 //! A victim that keeps winning makes way for the next, or it would shield all stale values behind it.
 //!
-//! A key that is rejected before its first read, and is [lost](super::losses) by that, makes the window grow quickly.
+//! A key that is rejected before its first read, and is [lost](crate::losses) by that, makes the window grow quickly.
 //!
 //! One in 128 popular candidates is always admitted, so that colliding keys cannot block admission.
 
-use super::{Entries, History, Loc, Policy, Sample, Sum, Uses, losses::Losses, sketch::Sketch, steering};
+use super::{Entries, History, Loc, Policy, Sample, Sum, Uses, sketch::Sketch, steering};
 use crate::{order::BY_USE, record};
 
 const WINDOW: usize = 0;
@@ -41,8 +41,6 @@ const RETURNED_PLACES: f64 = 2.0;
 const VALUES_OVER_BYTES: f64 = 0.1;
 /// A lost key weighs as much as so many misses.
 const REGRET_OF_LOSS: i64 = 128;
-/// A key that was missed counts as lost once one new value has come for so many that are held.
-const VALUES_PER_AWAITED_WRITE: u64 = 16;
 /// Values that change lists in one step at most.
 const MOVES: usize = 32;
 /// Victims that are weighed against one candidate at most.
@@ -60,7 +58,6 @@ pub(super) struct WTinyLfu {
     returned: History,
     /// Victims of the main part.
     evicted: History,
-    losses: Losses,
     /// See [`Sample::regret`].
     regret: i64,
     /// The window's part of the capacity, in parts of [`WHOLE`].
@@ -77,7 +74,6 @@ impl WTinyLfu {
             rejected: History::default(),
             returned: History::default(),
             evicted: History::default(),
-            losses: Losses::default(),
             regret: 0,
             share: parts(steering::START),
             values: 0,
@@ -189,16 +185,17 @@ impl Policy for WTinyLfu {
                 self.regret += 1;
             }
             self.regret -= i64::from(self.evicted.take(hash));
-            self.regret += REGRET_OF_LOSS * i64::from(self.losses.note_write(hash));
         }
         WINDOW
     }
 
-    fn missed(&mut self, hash: u64) {
+    fn has_rejected_unread(&self, hash: u64) -> bool {
         // The first use of a key is its write.
-        if self.rejected.has(hash) && self.sketch.uses(hash) <= 1 {
-            self.losses.watch(hash, self.values / VALUES_PER_AWAITED_WRITE);
-        }
+        self.rejected.has(hash) && self.sketch.uses(hash) <= 1
+    }
+
+    fn note_loss(&mut self) {
+        self.regret += REGRET_OF_LOSS;
     }
 
     fn used(&mut self, entries: &mut Entries, at: Loc, hash: u64, times: u32, seen: &mut Uses) {

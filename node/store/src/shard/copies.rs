@@ -91,7 +91,10 @@ impl Shard {
                 return lists.extra;
             }
         }
-        self.seen.requests += u64::from(cause == Cause::User);
+        if cause == Cause::User {
+            self.seen.requests += 1;
+            self.look_for_loss(new.hash);
+        }
         self.policy.list_of_new(new.hash, cause == Cause::User)
     }
 

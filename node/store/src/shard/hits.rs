@@ -19,7 +19,7 @@ impl Shard {
                 sampled.push((self.entries.vnode(at), hash));
             }
         }
-        let hits = bursts.is_first(hash, now).into();
+        let hits = (!record::is_touched(self.entries.head(at)) || bursts.is_first(hash, now)).into();
         self.count_recent(at, hash, hits, is_sampled);
     }
 
@@ -61,9 +61,11 @@ impl Shard {
         let (held, spared) = (self.entries.in_memory(), self.entries.sum(SPARED));
         let room = self.capacity().saturating_sub(spared.bytes + self.entries.sum(STUBS).bytes);
         let Some(Copies { recent, bursts, unreported, .. }) = &mut self.copies else { return false };
-        let Hits { popular, sampled, served } = unreported.replace(Hits::default()).unwrap_or_default();
+        let Hits { popular, sampled, missed, served } =
+            unreported.replace(Hits::default()).unwrap_or_default();
         all.popular.extend(popular);
         all.sampled.extend(sampled);
+        all.missed.extend(missed);
         all.served += served;
         let before = recent.bytes() + bursts.bytes();
         if let Some(values) = (room * (held.count - spared.count)).checked_div(held.bytes - spared.bytes) {

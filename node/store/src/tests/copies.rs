@@ -141,27 +141,44 @@ fn the_hits_of_one_burst_count_once() {
     let (store, keys) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::Lru)), keys("k", 2));
     write(&store, HERE, &keys[..1]);
     store.take_hits().now_or_never().unwrap();
-    write(&store, HERE, &keys[1..]);
+    store.put(
+        HERE,
+        &keys[1],
+        Entry::edit(tag(1), tag(2), Some((Value::new("v").unwrap(), LATER))),
+        Cause::User,
+        NOW,
+    );
     let is_popular_after_burst = |second: u64| {
         assert!((0..4).all(|_| store.get(HERE, &keys[1], UnixMillis(NOW.0 + 1_000 * second)).is_some()));
         store.popular_hits(store.hash(&keys[1])).is_some()
     };
     assert_eq!([0, 2, 4].map(is_popular_after_burst), [false, false, true]);
+    assert!((0..2).all(|_| store.get(HERE, &keys[0], NOW).is_some()));
+    assert!(store.popular_hits(store.hash(&keys[0])).is_some(), "a plain string has no bursts");
 }
 
-#[test]
-fn new_keys_get_more_time_once_some_were_lost_before_their_first_read() {
-    let store = sharing(MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu));
+/// How many of some 180 sessions a store misses beside a busy cache.
+fn missed_sessions(store: &Store, are_held_elsewhere: bool) -> usize {
     let (pages, new, entry) = (keys("page", VALUES), keys("new", 6 * VALUES), value(1, LATER, vec![0; 400]));
-    write(&store, HERE, &pages);
+    write(store, HERE, &pages);
     let mut lost = Vec::new();
     for (number, (key, page)) in new.iter().zip(pages.iter().cycle()).enumerate() {
         _ = store.get(HERE, page, NOW);
         store.put(HERE, key, entry.clone(), Cause::User, NOW);
         let session = number.checked_sub(VALUES / 4).filter(|it| it % 50 == 0);
         lost.extend(session.filter(|it| store.get(HERE, &new[*it], NOW).is_none()));
+        let missed = store.take_hits().now_or_never().unwrap().missed;
+        missed.into_iter().filter(|_| !are_held_elsewhere).for_each(|(_, hash)| store.note_loss(hash));
     }
-    assert!((1..20).contains(&lost.len()), "{lost:?}");
+    lost.len()
+}
+
+#[test]
+fn new_keys_get_more_time_once_all_owners_have_lost_some_before_their_first_read() {
+    let policy = MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu);
+    assert!((1..20).contains(&missed_sessions(&store_with(policy, BYTES, 0.05), false)));
+    assert!((1..20).contains(&missed_sessions(&sharing(policy), false)));
+    assert!(missed_sessions(&sharing(policy), true) > 100);
 }
 
 #[test]
