@@ -69,7 +69,12 @@ impl Nemesis {
         let mut redraws = if self.world.options.is_hot() { REDRAWS } else { 0 };
         while let Some(kind) = kinds.choose(&mut rng).copied() {
             self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
-            let _beside_others = world.stage.read().await;
+            let costs_no_node = kind.is_weather() || !(kind.takes_nodes_out() || kind.is_change());
+            let _beside_others = tokio::select! {
+                biased;
+                shared = world.stage.read() => Some(shared),
+                () = world.episode_begins.notified(), if costs_no_node => None,
+            };
             if self.is_done(lane) {
                 return;
             }

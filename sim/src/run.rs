@@ -129,9 +129,9 @@ impl Phases {
             workload::read_all_owners(world).await;
         }
         let agreement = async || {
-            let is_done = |now: Snapshot| {
-                (evicts || world.forfeited(None).is_some() || now.agrees())
-                    && now.has_settled_beyond(&at_heal)
+            let is_done = |mut now: Snapshot| {
+                now.owners.retain(|key, _| world.forfeited(Some(&key.to_string())).is_none());
+                (evicts || now.agrees()) && now.has_settled_beyond(&at_heal)
             };
             while !is_done(snapshot()) {
                 sleep(CONVERGENCE_POLL).await;

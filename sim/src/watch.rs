@@ -7,11 +7,18 @@ use crate::{
     journal::Journal,
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::sleep;
 
 /// Time between two looks.
 const LOOK: Duration = Duration::from_millis(50);
+/// While a large value displaces many small ones, a node may exceed its limit by one part in so many, but not at two looks in a row.
+const SLACK_PART: u64 = 32;
 
 /// What was seen so far.
 #[derive(Default)]
@@ -24,6 +31,8 @@ struct Sightings {
     peaks: BTreeMap<usize, Peak>,
     record: Option<RecordNumber>,
     looks: u64,
+    /// The nodes that were beyond their limit at the last look.
+    beyond: BTreeSet<usize>,
     tenures: Vec<Tenure>,
 }
 
@@ -59,7 +68,12 @@ impl Sightings {
         // Statistics are dear.
         self.looks += 1;
         for node in (0..cluster.size()).filter(|_| self.looks % 4 == 1) {
-            let Some(held) = cluster.held(node) else { continue };
+            let Some(mut held) = cluster.held(node) else { continue };
+            if held.bytes <= held.max_bytes {
+                self.beyond.remove(&node);
+            } else if self.beyond.insert(node) {
+                held.bytes -= held.max_bytes / SLACK_PART;
+            }
             let peak = self.peaks.entry(node).or_default();
             *peak = Peak {
                 bytes: peak.bytes.max(held.bytes),

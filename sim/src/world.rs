@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{RwLock, watch},
+    sync::{Notify, RwLock, watch},
     time::sleep,
 };
 
@@ -36,6 +36,8 @@ pub(crate) struct World {
     pub(crate) phase: watch::Sender<Phase>,
     /// An episode holds it alone, because it counts how many nodes the cluster can spare. Other faults share it.
     pub(crate) stage: RwLock<()>,
+    /// Wakes the faults that cost no node, and so may strike during an episode.
+    pub(crate) episode_begins: Notify,
     /// What the clients of atomic operations have heard.
     pub(crate) hearsay: Mutex<Hearsay>,
     /// Never held across an await.
@@ -102,6 +104,7 @@ impl World {
             journal,
             phase,
             stage: RwLock::default(),
+            episode_begins: Notify::new(),
             hearsay: Hearsay::new(collections).into(),
             state,
         })

@@ -70,6 +70,10 @@ impl Stage<'_> {
         self.world.state.lock().lost_nodes.clear();
         self.world.journal.note(&format!("episode: {episode:?}"));
         self.work([Work::Populate]).await;
+        // Some promises hold only on a calm network, so half of the runs leave their episodes alone.
+        if self.world.options.stream("overlap").random() {
+            self.world.episode_begins.notify_waiters();
+        }
         match episode {
             Episode::Change => self.change().await,
             Episode::Split => self.split().await,
@@ -104,6 +108,9 @@ impl Stage<'_> {
             Episode::LateRefetch => self.refetch_across_calls(0, 10_500, None).await,
         }
         self.settle().await;
+        if !self.world.options.faults.is_empty() {
+            self.await_calm().await;
+        }
         self.clients.audit().await;
         self.world.state.lock().lost_nodes.clear();
     }

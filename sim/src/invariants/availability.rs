@@ -11,6 +11,7 @@ use shoal_proto::types::Consistency;
 
 pub(crate) const NAME: &str = "availability";
 pub(crate) const HITS: &str = "answered reads found a value";
+pub(crate) const TOTAL: &str = "QUORUM operations succeeded";
 /// Share of QUORUM operations that succeed while no more owners are out than the level tolerates.
 const TOLERATED_FLOOR: f64 = 0.8;
 /// Share of all QUORUM operations that succeed, whatever is out.
@@ -85,7 +86,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let Usefulness { quorum, tolerated, hits, .. } = measure(evidence);
     let floors = [
         ("QUORUM operations within the level's tolerance succeeded", tolerated, TOLERATED_FLOOR),
-        ("QUORUM operations succeeded", quorum, TOTAL_FLOOR),
+        (TOTAL, quorum, TOTAL_FLOOR),
         (HITS, hits, HIT_FLOOR),
         (
             "QUORUM operations with enough owners there were not turned away",

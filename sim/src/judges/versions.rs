@@ -30,6 +30,9 @@ pub(super) fn registers(run: &Run) -> Vec<Violation> {
     // The floor on hits presumes steady writers, whose values no other load flushes or evicts.
     let expects_hits = run.plan.has(Load::Registers) && run.plan.has_only(&[Load::Registers, Load::HotKeys]);
     violations.retain(|it| expects_hits || !it.what.contains(invariants::availability::HITS));
+    // Without that load, only faults call on registers. The floor within the level's tolerance still holds for them.
+    violations
+        .retain(|it| run.plan.has(Load::Registers) || !it.what.contains(invariants::availability::TOTAL));
     if evidence.evicts {
         violations.extend(invariants::freshness::check_hits(&evidence));
     }

@@ -36,7 +36,7 @@ pub(crate) struct Plan {
     pub(crate) options: Options,
     pub(crate) shape: Shape,
     pub(crate) loads: BTreeSet<Load>,
-    /// They strike one after the other, and the faults of the options strike between them.
+    /// They strike one after the other, and the faults of the options between them. Those that cost no node also strike meanwhile.
     pub(crate) episodes: Vec<Episode>,
     pub(crate) script: Scripted,
 }
