@@ -18,12 +18,18 @@ use shoal_peer::{
 use shoal_proto::types::{
     Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, Vnode, WriteAnswer,
 };
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
 use tokio_stream::wrappers::ReceiverStream;
+
+/// How often the search for the value of a touch is repeated.
+const TOUCH_RETRIES: u32 = 2;
 
 /// A touch for an owner that lacks its value.
 type Lacking = (Delivery, Touch);
@@ -113,10 +119,7 @@ impl Deliveries {
     /// Sends touches with their values to the owners that lack these. It never returns.
     pub(super) async fn serve_touches(&self) {
         let Some(lacking) = self.unserved.lock().take() else { return std::future::pending().await };
-        let complete = async |(delivery, touch): Lacking| match delivery.find_value(&touch).await {
-            Ok(entry) => delivery.send(entry, true),
-            Err(outcome) => drop(delivery.tell.send(outcome)),
-        };
+        let complete = |(delivery, touch): Lacking| delivery.send_touch(touch, self.live.request_timeout());
         ReceiverStream::new(lacking).for_each_concurrent(limits::TOUCHES_AT_ONCE, complete).await;
     }
 }
@@ -189,11 +192,10 @@ impl Delivery {
         let Self { replicas, hints, view, vnode, owner, key, tell, .. } = self;
         replicas.observe(&outcome);
         match &outcome {
-            // A sealed owner would refuse it again, and a hint for a full one would only take memory elsewhere.
-            Ok(
-                ReplicaAnswer::Write(_)
-                | ReplicaAnswer::Refused(Refusal::Sealed { .. } | Refusal::Invalid(_) | Refusal::Full),
-            ) => {}
+            // A hint for a full owner would only take memory elsewhere.
+            Ok(ReplicaAnswer::Write(_) | ReplicaAnswer::Refused(Refusal::Invalid(_) | Refusal::Full)) => {}
+            // A request that still waits makes a later tag. One that has been answered needs the hint, which the owner renews.
+            Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) if !tell.is_closed() => {}
             _ => {
                 if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
                     replicas.local.learn(&view, vnode, refusal.clone());
@@ -206,9 +208,30 @@ impl Delivery {
         drop(tell.send(outcome));
     }
 
+    /// Sends `touch` with its value. A touch leaves no hint without that, so one that has been answered tries again after a pause of this
+    /// node or a change of its view.
+    async fn send_touch(mut self, touch: Touch, timeout: Duration) {
+        for retries in (0..=TOUCH_RETRIES).rev() {
+            let outcome = match self.find_value(&touch).await {
+                Ok(entry) => return self.send(entry, true),
+                Err(outcome) => outcome,
+            };
+            let (view, now) = (self.replicas.local.cluster.view(), Instant::now());
+            let may_help = now >= self.deadline || !Arc::ptr_eq(&view, &self.view);
+            let owner = view.record().and_then(|it| it.index_of(&self.view.member(self.owner).node_id));
+            let Some(owner) = owner.filter(|_| retries > 0 && may_help && self.tell.is_closed()) else {
+                return drop(self.tell.send(outcome));
+            };
+            (self.view, self.owner, self.deadline) = (view, owner, now + timeout);
+        }
+    }
+
     /// The entry of `touch`, with the value of the first owner that has it. Otherwise the outcome of the write.
     async fn find_value(&self, touch: &Touch) -> Result<Entry, ReplicaResult> {
         let Self { replicas, view, vnode, key, deadline, .. } = self;
+        if touch.version().is_past(replicas.local.now()) {
+            return Ok(touch.tombstone());
+        }
         let (mut holders, stamp) = (view.holders(*vnode), view.stamp(*vnode));
         holders.sort_by_key(|holder| (Some(*holder) != view.my_index(), *holder == self.owner));
         let mut outcome = Ok(ReplicaAnswer::Refused(Refusal::LacksBase));
@@ -272,4 +295,40 @@ pub(super) fn in_batch<'l>(
 /// waited.
 pub(in crate::coordinator) fn is_late(outcome: &ReplicaResult) -> bool {
     matches!(outcome, Err(ReplicaError::Timeout) | Ok(ReplicaAnswer::Refused(Refusal::Late)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{assembly::testing::TestNode, test_support::eventually};
+    use shoal_proto::types::{UnixMillis, Value, WriterId};
+
+    /// A coordinator was paused between its answer and its message, and the other owner has sealed that time meanwhile.
+    #[tokio::test]
+    async fn a_change_that_was_answered_replaces_the_older_value_of_an_owner_that_has_sealed_its_time() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let [own, other] = [0, 1].map(|number| &nodes[number].replicas().local);
+        let (view, now, value) = (&own.cluster.view(), own.now(), Value::new("v").unwrap());
+        let deliveries = &nodes[0].coordinator().deliveries;
+        tokio::spawn(deliveries.hints.clone().replay(
+            nodes[0].replicas().clone(),
+            own.cluster.clone(),
+            Default::default(),
+        ));
+        let [tag, stamp, sealed] = [(); 3].map(|()| own.clock.tick(now, WriterId::client(0)).unwrap());
+        let touch = |at| {
+            Change::Touch(Touch { tag, count: 1, expires_at: Some(at), stamp, value_hash: value.hash() })
+        };
+        let changes =
+            [Change::Entry(Entry::tombstone(stamp)), touch(now), touch(UnixMillis(now.0 + 3_600_000))];
+        for (name, change) in ["deleted", "expired", "expiring"].into_iter().zip(changes) {
+            let (key, old) = (&Key::new(name).unwrap(), Entry::live(tag, 0, None, value.clone()));
+            let vnode = view.vnode_of(key.as_bytes()).unwrap();
+            other.store.put(vnode, key, old.clone(), Cause::Rebuild, now);
+            other.store.seal(vnode, sealed);
+            let to = Address { view, vnode, owner: 1, key };
+            drop(deliveries.send(to, change, Cause::User, Instant::now()));
+            eventually(|| other.store.peek(vnode, key, now).as_ref() != Some(&old)).await;
+        }
+    }
 }
