@@ -52,9 +52,12 @@ pub(crate) fn without_cold_keys(view: &ClusterView, vnode: Vnode) -> Owners {
 }
 
 /// The role of `member` in `vnode`. It prepares for its role while it rebuilds, and before a change of members ends.
+///
+/// It stands in for nobody while it is not ready. Right after a start gossip believes no other member, and the node would fill up with
+/// their cold keys in the place of its own.
 pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16) -> Role {
     let roles = view.owner_sets(vnode).filter(|owners| owners.contains(&member)).filter_map(|owners| {
-        let candidates = owners.iter().copied().filter(|owner| *owner == member || serves(view, *owner));
+        let candidates = owners.iter().copied().filter(|owner| !serves(view, member) || serves(view, *owner));
         keepers(view, candidates).zip([Role::Home, Role::Partner]).find(|(keeper, _)| *keeper == member)
     });
     roles.map(|(_, role)| role).min().unwrap_or(Role::Other)
@@ -107,5 +110,6 @@ mod tests {
         assert_eq!(roles(), [Role::Home, Role::Home, Role::Partner]);
         cluster.observe_reachable(&node_id(1), false);
         assert_eq!(home(&cluster.view(), Vnode(0)), Some(2));
+        assert_eq!(role(&cluster.view(), Vnode(0), 1), Role::Partner, "it does not serve either");
     }
 }

@@ -72,9 +72,11 @@ impl Shard {
         }
         let was_extra = self.is_outside_policy(at);
         // A long collection takes too long to compare under the lock, so in doubt it is kept.
-        let is_same = || if value.long().is_some() { !was_extra } else { self.entries.value(at) == *value };
-        let changes_only_expiry = || is_touch || (self.entries.value_size(at) == value.size() && is_same());
-        if was_extra != is_at_one && changes_only_expiry() { was_extra } else { is_at_one }
+        let keeps_value = || {
+            self.entries.value_size(at) == value.size()
+                && (value.long().is_some() || self.entries.value(at) == *value)
+        };
+        if is_touch { was_extra } else { is_at_one && (was_extra || !keeps_value()) }
     }
 
     /// The list for a value that the policy may evict, and does not have yet.

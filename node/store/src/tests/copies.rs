@@ -92,7 +92,7 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
         ("lowered", vec![(set(1), quorum), (edit(2, "b"), one)], false),
         ("touched at quorum", vec![(set(1), one), (touch(), quorum)], false),
         ("touched at one", vec![(set(1), quorum), (touch(), one)], true),
-        ("expiry edited at quorum", vec![(set(1), one), (edit(2, "a"), quorum)], false),
+        ("rewritten at quorum", vec![(set(1), one), (edit(2, "a"), quorum)], true),
         ("expiry edited at one", vec![(set(1), quorum), (edit(2, "a"), one)], true),
         ("page by hint", vec![(set(1), hint)], true),
         ("page by repair", vec![(set(1), repair)], false),
