@@ -106,9 +106,9 @@ class Cluster:
         time.sleep(REST)
 
     def go_through_events(self) -> None:
-        with self.step("a zone dies"):
+        with self.step("b dies"):
             self.stop("b", signal.SIGKILL)
-        with self.step("it returns"):
+        with self.step("b returns"):
             self.start("b")
         self.machine.program = SHOAL
         for zone in ZONES:
