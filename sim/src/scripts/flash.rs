@@ -89,8 +89,9 @@ pub(super) const SCRIPTS: &[Script] = &[
     },
 ];
 
+/// With one vnode, an owner has the same role for all keys, so a flood displaces each of them.
 fn with(disk: Disk, options: Options) -> Options {
-    Options { seed: disk.seed(options.seed), memory: FLASH_MEMORY, ..calm(options) }
+    Options { seed: disk.seed(options.seed), memory: FLASH_MEMORY, vnodes: 1, ..calm(options) }
 }
 
 /// Writes the `number`th set of other keys through a node.
