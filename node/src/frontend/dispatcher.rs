@@ -1,9 +1,9 @@
 //! One frontend's way to the coordinator: runs its commands and counts them.
 
-mod admission;
 mod batches;
 mod logging;
 mod replies;
+mod throttle;
 
 pub(super) use logging::Subject;
 
@@ -160,7 +160,7 @@ impl Dispatcher {
         let Some((mut permit, waited)) = self.admit(work, options.timeout).await else {
             return self.refuse(&command, options);
         };
-        let answer = self.execute_admitted(command, &admission::after(waited, *options)).await;
+        let answer = self.execute_admitted(command, &throttle::after(waited, *options)).await;
         permit.finish(1);
         answer
     }

@@ -1,6 +1,6 @@
 //! Runs the plain reads and writes of a frontend in [`Batch`]es, and counts them.
 
-use super::{Answered, Dispatcher, Waiting, admission, logging::job_name};
+use super::{Answered, Dispatcher, Waiting, logging::job_name, throttle};
 use crate::{
     coordinator::{
         Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply, TraceEvent, is_dump,
@@ -107,7 +107,7 @@ impl Dispatcher {
                 let mut batch = coordinator.batch(coordinator.known_micros(), expected);
                 let (mut places, mut others) = (Vec::with_capacity(expected), FuturesUnordered::new());
                 for (place, command, options) in commands.by_ref().take(expected) {
-                    let options = admission::after(waited, options);
+                    let options = throttle::after(waited, options);
                     match dispatcher.job_of(command) {
                         Ok((key, job)) => {
                             batch.add(key, job, &options);

@@ -13,7 +13,6 @@
 //!
 //! [`overlap`] says which commands may be under way together. With `pipeline_order = "slot"`, [`slots`] applies that to each slot.
 
-mod admission;
 mod alone;
 mod atomic_batch;
 pub(super) mod budget;
@@ -25,6 +24,7 @@ mod quorum_batch;
 mod same_slot;
 mod set_expire;
 pub(super) mod slots;
+mod throttle;
 
 use super::{
     Backend, RespFrontend,
@@ -41,7 +41,6 @@ use crate::{
     limits,
     metrics::Tally,
 };
-use admission::Admission;
 use atomic_batch::AtomicBatch;
 use budget::{Budget, Share};
 use futures::{
@@ -56,6 +55,7 @@ use same_slot::SameSlotBatch;
 use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
 use slots::{OpenSlots, Stretch};
 use std::sync::Arc;
+use throttle::Admission;
 use tokio::time::Instant;
 
 /// Runs plans on different keys side by side as far as [`Overlap`] allows, and gives their answers back in the order they

@@ -1,6 +1,5 @@
 //! Whole connections over real nodes. Keys that begin with `far` lie on paused peers.
 
-mod admission;
 mod ahead;
 mod auth;
 mod backup;
@@ -9,6 +8,7 @@ mod hold;
 mod order;
 mod pubsub;
 mod scripts;
+mod throttle;
 mod transactions;
 
 use crate::{
