@@ -1,1 +1,0 @@
-../../benches/kill.sh

@@ -1,1 +1,0 @@
-../../benches/page.sh
