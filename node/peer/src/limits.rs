@@ -14,7 +14,7 @@ pub const PEER_BATCH_BYTES: usize = 256 * 1024;
 pub const PEER_MESSAGE_BYTES: usize = 31 * 1024 * 1024;
 /// Payload beyond which a request travels on the bulk stream.
 pub const BULK_BYTES: usize = 64 * 1024;
-/// The longest that a copy may travel there.
+/// The longest that a copy may travel there. While its bytes arrive it outlasts its timeout, so that it is not sent again behind itself.
 pub const LONGEST_COPY: Duration = Duration::from_secs(60);
 
 /// Scripts that both ends of a stream remember.
