@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -39,6 +40,10 @@ def built(profile: str) -> str:
 SHOAL = built("dist")
 
 
+def https(tls: ssl.SSLContext) -> urllib.request.OpenerDirector:
+    return urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+
+
 def free_port() -> int:
     """The first of ten free ports."""
     while True:
@@ -65,6 +70,8 @@ class Server:
 
     # The file in which it keeps values.
     flash: Path | None = None
+    # What its clients trust, if it has a certificate.
+    tls: ssl.SSLContext | None = None
 
     def __init__(self, stack: ExitStack, port: int, command: list[str], log: Path | None = None, host: str = LOOPBACK) -> None:
         self.host, self.port, self.command, self.log = host, port, command, log
@@ -95,10 +102,11 @@ class Server:
         return f"{self.host}:{self.port + PORTS.index(protocol)}"
 
     def connect(self, timeout: float | None = PATIENCE) -> Connection:
-        return Connection(self.port, self.host, timeout)
+        return Connection(self.port, self.host, timeout, self.tls)
 
     def get(self, path: str, timeout: float = PATIENCE) -> str:
-        with HTTP.open(f"http://{self.address('http')}{path}", timeout=timeout) as answer:
+        scheme, opener = ("https", https(self.tls)) if self.tls else ("http", HTTP)
+        with opener.open(f"{scheme}://{self.address('http')}{path}", timeout=timeout) as answer:
             return str(answer.read().decode())
 
     def is_healthy(self, check: str) -> bool:

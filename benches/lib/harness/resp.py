@@ -1,6 +1,7 @@
 """A RESP client that sends exactly the given words."""
 
 import socket
+import ssl
 from collections.abc import Sequence
 from typing import Any
 
@@ -43,9 +44,11 @@ def as_text(reply: Reply) -> Any:
 
 
 class Connection:
-    def __init__(self, port: int, host: str = "127.0.0.1", timeout: float | None = PATIENCE) -> None:
+    def __init__(self, port: int, host: str = "127.0.0.1", timeout: float | None = PATIENCE, tls: ssl.SSLContext | None = None) -> None:
         self.socket = socket.create_connection((host, port), timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.stream = self.socket.makefile("rb", buffering=1 << 16)
 
     def ask(self, *words: Word) -> Reply:
