@@ -63,9 +63,8 @@ const CHECKSUM_BYTES: usize = 16;
 #[must_use]
 pub fn encode(write: WriteId, size: usize) -> Value {
     let mut text = format!("{}:{}:{}:", write.client, write.sequence, write.key.0);
-    while text.len() + CHECKSUM_BYTES < size {
-        text.push(char::from(b'a' + (text.len() % 26) as u8));
-    }
+    let padding = text.len()..size.saturating_sub(CHECKSUM_BYTES).max(text.len());
+    text += &"abcdefghijklmnopqrstuvwxyz".repeat(padding.end / 26 + 1)[padding];
     let checksum = xxh3_64(text.as_bytes());
     text.push_str(&format!("{checksum:0CHECKSUM_BYTES$x}"));
     Value::new(text.into_bytes()).unwrap_or_else(|_| unreachable!("sizes stay far below the limit"))

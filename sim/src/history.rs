@@ -2,11 +2,13 @@
 
 use crate::content::{Content, KeyId, WriteId};
 use shoal_proto::types::{Consistency, Tag, UnixMillis};
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 /// Microseconds of simulated time since the run began.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SimTime(pub u64);
+
+pub(crate) const NEVER: SimTime = SimTime(u64::MAX);
 
 impl SimTime {
     /// This instant plus `duration`.
@@ -231,9 +233,10 @@ impl fmt::Display for Operation {
             Action::Delete => write!(f, "delete {key}")?,
             Action::Flush => write!(f, "flush")?,
         }
+        let expiry = |at: Option<UnixMillis>| at.map(|at| format!(" expires {}", at.0)).unwrap_or_default();
         match &self.answer {
             Answer::Hit { content: Content::Of(write), tag, expires_at, reached } => {
-                write!(f, " -> {write} tag {tag:?}{} at {reached}", Expiry(*expires_at))
+                write!(f, " -> {write} tag {tag:?}{} at {reached}", expiry(*expires_at))
             }
             Answer::Hit { content: Content::Corrupt(bytes), tag, .. } => {
                 write!(f, " -> corrupt ({bytes}) tag {tag:?}")
@@ -241,21 +244,13 @@ impl fmt::Display for Operation {
             Answer::Miss { tag: Some(tag), reached } => write!(f, " -> miss, marker {tag:?} at {reached}"),
             Answer::Miss { tag: None, reached } => write!(f, " -> miss at {reached}"),
             Answer::Acknowledged { tag, expires_at, superseded_by, reached } => {
-                write!(f, " -> ok tag {tag:?}{} at {reached}", Expiry(*expires_at))?;
+                write!(f, " -> ok tag {tag:?}{} at {reached}", expiry(*expires_at))?;
                 superseded_by.map_or(Ok(()), |winner| write!(f, " superseded by {winner:?}"))
             }
             Answer::Failed { maybe, error } => {
                 write!(f, " -> {}: {error}", if *maybe { "maybe" } else { "failed" })
             }
         }
-    }
-}
-
-struct Expiry(Option<UnixMillis>);
-
-impl fmt::Display for Expiry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.map_or(Ok(()), |at| write!(f, " expires {}", at.0))
     }
 }
 
@@ -300,10 +295,7 @@ impl History {
     /// Every key that was called for, once.
     #[must_use]
     pub fn keys(&self) -> Vec<KeyId> {
-        let mut keys: Vec<KeyId> = self.operations.iter().map(|operation| operation.key).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        keys
+        Vec::from_iter(BTreeSet::from_iter(self.operations.iter().map(|operation| operation.key)))
     }
 
     /// Whether a version of `key` with at least this tag may have been dead by `by`: deleted, or past its expiry on

@@ -15,7 +15,7 @@
 //! - `driver` gives a run its simulator, `run` has its phases, and `world` is what they share.
 //! - `cluster` and [`session`] are the joints with the product: real nodes, the real client.
 //! - `workload` has the loads. [`calls`], [`atomic`], [`transfers`] and [`regions`] draw what some of them ask for.
-//! - `nemesis` injects each [`fault`], and `episodes` plays the faults that depend on how the cluster reacts.
+//! - `nemesis` injects all faults: each [`fault`] of fixed steps, and the episodes, which depend on how the cluster reacts.
 //! - All of them write into the `journal`, and ask `steps` before each call and fault, so every run has a [`timeline`] and can be shrunk.
 //! - `judges` read the history. Those that compare versions are the [`invariants`], whose [`evidence`] is public.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
@@ -70,9 +70,9 @@
 //! - **A trait of clusters, a load, a fault or a judge**: see `docs/internals/TESTING.md`.
 //! - **A situation**: `sometimes("name")` where it occurs, and the name in `SITUATIONS`. If few seeds meet it, add a script that
 //!   does with every seed, and name both in `SCRIPTED` of `sim/tests/simulation.rs`.
-//! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, the name in `LATER` of `sim/src/runner/mutants.rs`,
-//!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without. If drawn runs are
-//!   to catch it instead, say in `may_catch` there which of them can.
+//! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, and a script in `sim/src/scripts/` that names it,
+//!   and breaks a promise with the bug, whatever the seed, and none without. If drawn runs are to catch it instead, give it a row of
+//!   `DRAWN` in `sim/src/runner/mutants.rs`.
 //! - **A regression**: a property test if possible. Otherwise pin the seed in `sim/tests/simulation.rs` with the reason, while
 //!   it still meets the situation.
 //!
@@ -114,13 +114,9 @@ pub use shoal_models::{handover, model, watermark};
 #[cfg(madsim)]
 mod cluster;
 #[cfg(madsim)]
-mod disk;
-#[cfg(madsim)]
 mod driver;
 #[cfg(madsim)]
 pub mod ending;
-#[cfg(madsim)]
-mod episodes;
 #[cfg(madsim)]
 mod journal;
 #[cfg(madsim)]
@@ -129,10 +125,6 @@ mod launch;
 mod nemesis;
 #[cfg(madsim)]
 mod run;
-#[cfg(madsim)]
-mod state_directory;
-#[cfg(madsim)]
-mod watch;
 #[cfg(madsim)]
 mod workload;
 #[cfg(madsim)]

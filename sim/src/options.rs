@@ -3,7 +3,10 @@
 use crate::{
     atomic::pipeline,
     content::KeyId,
-    fault::{FaultKind, Weather, draw_kinds},
+    fault::{
+        FaultKind::{self, *},
+        Weather, draw_kinds,
+    },
     features::{Features, Workload},
     flash,
     history::Action,
@@ -13,7 +16,7 @@ use crate::{
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 use shoal_proto::types::Consistency;
-use std::{collections::BTreeSet, fmt, str::FromStr, time::Duration};
+use std::{collections::BTreeSet, fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Nothing is evicted.
@@ -52,11 +55,7 @@ pub enum Profile {
 
 impl fmt::Display for Profile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ci => "ci",
-            Self::Swarm => "swarm",
-            Self::Members => "members",
-        })
+        f.write_str(&format!("{self:?}").to_lowercase())
     }
 }
 
@@ -64,12 +63,8 @@ impl FromStr for Profile {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "ci" => Ok(Self::Ci),
-            "swarm" => Ok(Self::Swarm),
-            "members" => Ok(Self::Members),
-            _ => Err(format!("unknown profile '{text}': expected ci, swarm or members")),
-        }
+        let found = [Self::Ci, Self::Swarm, Self::Members].into_iter().find(|it| it.to_string() == text);
+        found.ok_or_else(|| format!("unknown profile '{text}': expected ci, swarm or members"))
     }
 }
 
@@ -269,6 +264,13 @@ impl Options {
         let operations = rng.random_range(operations);
         let lasts = Duration::from_millis(rng.random_range(20_000..=40_000));
         let rounds_alone = stream(seed, "rounds alone").random_ratio(1, 6);
+        let in_some_runs = |purpose, (some, of), range: RangeInclusive<u32>| {
+            let mut rng = stream(seed, purpose);
+            rng.random_ratio(some, of).then(|| rng.random_range(range))
+        };
+        let hint_ms = stream(seed, "hint window").random_range(2_000..=12_000);
+        // In the other runs, those that were away must come to terms with the rest.
+        let forget_ms = in_some_runs("forget after", (1, 2), 2_000..=8_000).unwrap_or(600_000);
         Self {
             seed,
             profile,
@@ -281,14 +283,15 @@ impl Options {
             access,
             operations,
             keys: rng.random_range(4..=16),
-            linearizable: draw_linearizable(seed),
+            linearizable: in_some_runs("linearizable", (1, 2), 20..=60).unwrap_or(0) as u16,
             mix: Mix {
                 deletes: rng.random_range(0..=15),
                 writes: rng.random_range(25..=55),
                 with_ttl: if rng.random_ratio(2, 3) { rng.random_range(10..=60) } else { 0 },
                 large: if rng.random_ratio(1, 4) { rng.random_range(1..=5) } else { 0 },
-                touches: draw_touches(seed),
-                flushes: draw_flushes(seed),
+                // In the other runs, values expire when their writers said, and grow old.
+                touches: in_some_runs("touches", (2, 3), 3..=15).unwrap_or(0),
+                flushes: in_some_runs("flushes", (1, 2), 2..=10).unwrap_or(0),
                 at_one: rng.random_range(0..=30),
                 at_two: rng.random_range(0..=10),
                 at_all: rng.random_range(0..=10),
@@ -299,13 +302,14 @@ impl Options {
             think: lasts * u32::from(clients) / operations,
             request_timeout: Duration::from_millis(rng.random_range(400..=3_000)),
             read_patience: Duration::from_millis(rng.random_range(20..=100)),
-            sampled_reads: draw_sampled_reads(seed),
+            // In all runs, it would hide what other repairs are for.
+            sampled_reads: in_some_runs("sampled reads", (2, 3), 1..=4).unwrap_or(0),
             gossip_interval: Duration::from_millis(200),
             rebuild_patience: Duration::from_secs(10),
             settle_step: Duration::from_millis(500),
             rounds_alone,
-            hint_window: if rounds_alone { Duration::ZERO } else { draw_hint_window(seed) },
-            forget_after: draw_forget_after(seed),
+            hint_window: Duration::from_millis(if rounds_alone { 0 } else { hint_ms }),
+            forget_after: Duration::from_millis(forget_ms.into()),
             memory: AMPLE_MEMORY,
             weather: Weather {
                 loss_percent: if rng.random_ratio(1, 4) { rng.random_range(1..=3) } else { 0 },
@@ -315,7 +319,14 @@ impl Options {
             },
             skews: Skew::draw_all(nodes, &mut stream(seed, "skews")),
             faults: match profile {
-                Profile::Members => draw_changes_in_trouble(seed),
+                // All that members do, and what is worst for it, together.
+                Profile::Members => {
+                    let dies = stream(seed, "changes").random_ratio(1, 3).then_some(DieJoining);
+                    [LeaveAndJoin, TwoAtOnce, LongSplit, Pause, ClockSet, Loss]
+                        .into_iter()
+                        .chain(dies)
+                        .collect()
+                }
                 _ => draw_kinds(&mut rng).into_iter().chain(draw_changes(seed, nodes > replicas)).collect(),
             },
             fault_gap: Duration::from_millis(rng.random_range(300..=3_000)),
@@ -379,7 +390,7 @@ impl Options {
         self.ttl_max /= 3;
         self.mix = Mix { writes: rng.random_range(45..=70), touches: 0, at_all: 0, ..self.mix };
         if rng.random_ratio(1, 3) {
-            self.faults.insert(FaultKind::DataCut);
+            self.faults.insert(DataCut);
         }
         if self.stream("sole owner").random_ratio(1, 10) {
             self.keep_one_copy();
@@ -388,7 +399,6 @@ impl Options {
 
     /// Each key has a sole owner, which edits in place while owners change. No fault may cost a node its memory.
     fn keep_one_copy(&mut self) {
-        use FaultKind::{BreakStreams, Burst, ClockSet, DataCut, Latency, LeaveAndJoin, Loss, Pause, Repeat};
         self.replicas = 1;
         self.mix.at_two = 0;
         self.faults.retain(|kind| [Burst, ClockSet, DataCut, Loss, Repeat].contains(kind));
@@ -534,62 +544,10 @@ fn draw_old_nodes(seed: u64) -> BTreeSet<usize> {
     (0..MOST_NODES).filter(|node| *node == certain || rng.random_ratio(percent, 100)).collect()
 }
 
-fn draw_hint_window(seed: u64) -> Duration {
-    Duration::from_millis(stream(seed, "hint window").random_range(2_000..=12_000))
-}
-
-/// Never in half of the runs: those that were away must come to terms with the others then.
-fn draw_forget_after(seed: u64) -> Duration {
-    let mut rng = stream(seed, "forget after");
-    Duration::from_millis(if rng.random_ratio(1, 2) { rng.random_range(2_000..=8_000) } else { 600_000 })
-}
-
-/// None in half of the runs: values are to grow old in some.
-fn draw_flushes(seed: u64) -> u32 {
-    let mut rng = stream(seed, "flushes");
-    if rng.random_ratio(1, 2) { rng.random_range(2..=10) } else { 0 }
-}
-
 /// Members change in most of the runs in which one may be missing, and each time something else comes on top.
 fn draw_changes(seed: u64, can_spare_one: bool) -> Vec<FaultKind> {
-    match stream(seed, "changes").random_range(0..8) {
-        0..2 if can_spare_one => vec![FaultKind::LeaveAndJoin, FaultKind::DieJoining],
-        2..4 if can_spare_one => vec![FaultKind::LeaveAndJoin, FaultKind::TwoAtOnce],
-        4..6 if can_spare_one => vec![FaultKind::LeaveAndJoin, FaultKind::LongSplit],
-        _ => Vec::new(),
-    }
-}
-
-/// All that members do, and what is worst for it, together; in a third of the runs some die as they join.
-fn draw_changes_in_trouble(seed: u64) -> BTreeSet<FaultKind> {
-    let dies = stream(seed, "changes").random_ratio(1, 3).then_some(FaultKind::DieJoining);
-    let always = [
-        FaultKind::LeaveAndJoin,
-        FaultKind::TwoAtOnce,
-        FaultKind::LongSplit,
-        FaultKind::Pause,
-        FaultKind::ClockSet,
-        FaultKind::Loss,
-    ];
-    always.into_iter().chain(dies).collect()
-}
-
-/// None in half of the runs.
-fn draw_linearizable(seed: u64) -> u16 {
-    let mut rng = stream(seed, "linearizable");
-    if rng.random_ratio(1, 2) { rng.random_range(20..=60) } else { 0 }
-}
-
-/// None in a third of the runs: then every value expires when its writer said.
-fn draw_touches(seed: u64) -> u32 {
-    let mut rng = stream(seed, "touches");
-    if rng.random_ratio(2, 3) { rng.random_range(3..=15) } else { 0 }
-}
-
-/// Often in most of the runs, lest it hide what other repairs are for in all.
-fn draw_sampled_reads(seed: u64) -> u32 {
-    let mut rng = stream(seed, "sampled reads");
-    if rng.random_ratio(1, 3) { 0 } else { rng.random_range(1..=4) }
+    let on_top = [DieJoining, TwoAtOnce, LongSplit].get(stream(seed, "changes").random_range(0..4));
+    on_top.filter(|_| can_spare_one).map_or(Vec::new(), |kind| vec![LeaveAndJoin, *kind])
 }
 
 fn stream(seed: u64, purpose: &str) -> StdRng {
@@ -619,12 +577,9 @@ mod tests {
                 assert!(options.operations >= 500 && options.faults.len() >= 4);
                 assert!(options.mix.writes + options.mix.deletes + options.mix.touches <= 100);
                 assert_eq!(options.skews.len(), options.nodes);
-                let back = serde_json::from_str(&serde_json::to_string(&options).unwrap()).unwrap();
-                let reprinted: Options = back;
-                assert_eq!(
-                    serde_json::to_string(&reprinted).unwrap(),
-                    serde_json::to_string(&options).unwrap()
-                );
+                let printed = serde_json::to_string(&options).unwrap();
+                let back: Options = serde_json::from_str(&printed).unwrap();
+                assert_eq!(serde_json::to_string(&back).unwrap(), printed);
             }
         }
     }

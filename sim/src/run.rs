@@ -15,15 +15,14 @@ use crate::{
     cluster::{set_weather, until},
     content::KeyId,
     driver::Verdict,
-    episodes,
     evidence::Evidence,
     invariants,
     journal::Journal,
-    judges::Run,
+    judges::{Event, Run},
     nemesis,
     plan::{Load, Part, Plan},
     snapshot::Snapshot,
-    workload::{self, Loads},
+    workload::{self, Loads, machine},
     world::{Phase, World},
 };
 use futures::future::{join, join_all};
@@ -73,15 +72,15 @@ impl Phases {
 
     async fn all(&mut self) {
         let world = self.world.clone();
-        episodes::start_late_founders(&world).await;
+        nemesis::episodes::start_late_founders(&world).await;
         if !world.cluster.await_ready(LIMIT).await {
             world.abort("boot", format!("nodes {:?} never became ready", world.cluster.unready())).await;
         }
         workload::prepare(&world).await;
         // All nodes run the same tasks; the busiest has opened every stream.
         let tasks = world.cluster.tasks().into_iter().max().unwrap_or_default();
-        nemesis::start(&self.cluster);
         let mut loads = workload::start(&world);
+        nemesis::start(&self.cluster, &mut loads);
         if loads.budgeted.is_empty() && !world.options.faults.is_empty() && world.plan.script.faults.is_none()
         {
             sleep(FAULTS).await;
@@ -94,10 +93,7 @@ impl Phases {
         self.cluster.0.await_lanes().await;
         self.heal_and_audit(loads).await;
         if world.plan.has(Load::Atomic) && world.plan.script.faults.is_none() && !world.options.evicts() {
-            workload::own_edits::missed(&world)
-                .await
-                .into_iter()
-                .for_each(|miss| world.object("own edits", miss));
+            workload::own_edits::run(&world).await;
         }
         // Further members, gateways and other regions open links after the boot.
         if world.plan.episodes.is_empty() && world.cluster.size() == world.options.nodes {
@@ -126,7 +122,7 @@ impl Phases {
             world.object("recovery", why);
         }
         if !world.options.rounds_alone {
-            workload::read_all_owners(world).await;
+            _ = machine(world.options.clients + 1).spawn(workload::read_all_owners(world.clone())).await;
         }
         let agreement = async || {
             let is_done = |mut now: Snapshot| {
@@ -146,14 +142,13 @@ impl Phases {
         self.snapshots = [at_heal, snapshot()];
         // Streams that nobody has used since the faults may have stalled, which shows once somebody does.
         if world.options.rounds_alone {
-            workload::read_all_owners(world).await;
+            _ = machine(world.options.clients + 1).spawn(workload::read_all_owners(world.clone())).await;
         }
         world.enter(Phase::Audit);
+        world.journal.add_since(world.journal.now(), Event::Audit);
         join_all(loads.others).await;
         if world.plan.has(Load::Registers) || world.plan.has(Load::Atomic) {
-            for operation in workload::check_service(world).await {
-                world.object("service", format!("with all nodes back, {operation}"));
-            }
+            _ = machine(world.options.clients).spawn(workload::try_service(world.clone())).await;
         }
     }
 
@@ -161,13 +156,8 @@ impl Phases {
     async fn check_tasks(&self, before: usize) {
         let tasks = || self.world.cluster.tasks();
         if !until(TASKS_LIMIT, || tasks().iter().all(|now| *now <= before)).await {
-            self.world.object(
-                "tasks",
-                format!(
-                    "{TASKS_LIMIT:?} after the last call, nodes run {:?} tasks instead of {before}",
-                    tasks()
-                ),
-            );
+            let what = format!("nodes run {:?} tasks instead of {before}", tasks());
+            self.world.object("tasks", format!("{TASKS_LIMIT:?} after the last call, {what}"));
         }
     }
 
@@ -197,9 +187,8 @@ impl Phases {
             forfeited: &|key| world.forfeited(key),
         };
         // The history of a run that was cut short lacks the calls that were under way.
-        let (found, checked) =
-            if *world.phase.borrow() == Phase::Stuck { (Vec::new(), 1) } else { run.judge() };
-        let mut violations = [world.state.lock().violations.clone(), found].concat();
+        let (mut violations, checked) =
+            if *world.phase.borrow() == Phase::Stuck { (run.findings(), 1) } else { run.judge() };
         // Any run would miss the floors with only its failed calls.
         violations.retain(|violation| !lacks_calls || violation.invariant != invariants::availability::NAME);
         Verdict { violations, checked, evidence: Some(evidence), history, needs_faults: false }

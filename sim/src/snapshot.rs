@@ -72,6 +72,12 @@ impl Snapshot {
         held.chain(self.owners.keys().map(|key| key.to_key())).collect()
     }
 
+    /// Each node with each entry that it holds of a key of the workload.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (usize, KeyId, &Entry)> {
+        let all = self.stores.iter().flat_map(|(node, store)| store.iter().map(|entry| (*node, entry)));
+        all.filter_map(|(node, (key, entry))| Some((node, KeyId::parse(key)?, entry)))
+    }
+
     /// What `node` holds under `key`.
     #[must_use]
     pub fn held(&self, node: usize, key: &Key) -> Option<&Entry> {

@@ -5,11 +5,11 @@ use crate::{
     cluster::{Cluster, set_weather},
     history::SimTime,
     invariants::Violation,
-    journal::Journal,
+    journal::{Journal, Watch},
+    judges::Event,
     options::Options,
     plan::{Load, Plan},
     scripts,
-    watch::Watch,
 };
 use madsim::task::JoinHandle;
 use parking_lot::Mutex;
@@ -77,8 +77,6 @@ pub(crate) struct State {
     pub(crate) lost_vnodes: BTreeMap<Vnode, SimTime>,
     /// The calls that faults have made.
     pub(crate) pressed: Vec<JoinHandle<()>>,
-    /// What the final checks and the operator have found.
-    pub(crate) violations: Vec<Violation>,
     numbers: u64,
     has_evicted: bool,
 }
@@ -166,8 +164,10 @@ impl World {
         state.numbers
     }
 
+    /// Adds to the history what no call shows: a wait in vain, or a look into a node.
     pub(crate) fn object(&self, promise: &str, what: String) {
-        self.state.lock().violations.push(self.journal.dated(Violation::new(promise, what)));
+        let finding = self.journal.dated(Violation::new(promise, what));
+        self.journal.add_since(self.journal.now(), Event::Finding(finding));
     }
 
     /// Objects, and ends the run.

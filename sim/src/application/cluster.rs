@@ -1,7 +1,7 @@
 //! What a test can do with its cluster.
 
 use super::{SimHost, controls::Controls};
-use crate::fault::{FaultKind, Step, Weather};
+use crate::fault::{FaultKind, Step, Weather, apart};
 use shoal_client::{Client, ClientConfig, Key, Routing};
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ impl SimCluster {
     /// The seed of this run, for the test's own random numbers.
     #[must_use]
     pub fn seed(&self) -> u64 {
-        self.0.seed()
+        self.0.options().seed
     }
 
     /// A new client, which sends each call to an owner. It waits until a node answers.
@@ -63,12 +63,12 @@ impl SimCluster {
 
     /// Ends a node at once. It loses its keys and its hints.
     pub async fn kill(&self, node: usize) {
-        self.0.begin(FaultKind::Restart, &[node], vec![Step::Kill(node)], vec![Step::Start(node)]).await;
+        self.0.begin(FaultKind::Restart, &[node], vec![Step::Kill(node)]).await;
     }
 
     /// Stops a node in order. It leaves a snapshot.
     pub async fn stop(&self, node: usize) {
-        self.0.begin(FaultKind::Restart, &[node], vec![Step::Stop(node)], vec![Step::Start(node)]).await;
+        self.0.begin(FaultKind::Restart, &[node], vec![Step::Stop(node)]).await;
     }
 
     /// Sets the `max_memory` with which a node starts from now on.
@@ -96,7 +96,7 @@ impl SimCluster {
 
     /// Starts a node that was killed or stopped. It is not ready at once.
     pub async fn start(&self, node: usize) {
-        self.0.end(FaultKind::Restart, Some(node)).await;
+        self.0.end(FaultKind::Restart, Some(node));
     }
 
     /// Makes a [gateway](super::Simulation::gateways) a member, and waits until it has its keys. Returns false after a minute without that.
@@ -112,41 +112,36 @@ impl SimCluster {
 
     /// Freezes a node. Its connections stay open, and get no answer.
     pub async fn pause(&self, node: usize) {
-        self.0.begin(FaultKind::Pause, &[node], vec![Step::Pause(node)], vec![Step::Resume(node)]).await;
+        self.0.begin(FaultKind::Pause, &[node], vec![Step::Pause(node)]).await;
     }
 
     /// Lets a paused node run on.
     pub async fn resume(&self, node: usize) {
-        self.0.end(FaultKind::Pause, Some(node)).await;
+        self.0.end(FaultKind::Pause, Some(node));
     }
 
     /// Cuts these nodes off from all others.
     pub async fn partition(&self, nodes: &[usize]) {
-        let others = (0..self.0.size()).filter(|other| !nodes.contains(other));
-        let links =
-            others.flat_map(|other| nodes.iter().flat_map(move |node| [(*node, other), (other, *node)]));
-        let (cuts, mends) = links.map(|(from, to)| (Step::Cut { from, to }, Step::Mend { from, to })).unzip();
-        self.0.begin(FaultKind::Halves, nodes, cuts, mends).await;
+        self.0.begin(FaultKind::Halves, nodes, apart(nodes, &Vec::from_iter(0..self.0.size()))).await;
     }
 
     /// Has every packet take so many milliseconds, also those of clients.
     pub async fn delay(&self, millis: RangeInclusive<u64>) {
-        let calm = self.0.calm();
+        let calm = self.0.options().weather;
         let slow = Weather { latency_min_ms: *millis.start(), latency_max_ms: *millis.end(), ..calm };
         let nodes = Vec::from_iter(0..self.0.size());
-        self.0.begin(FaultKind::Latency, &nodes, vec![Step::Weather(slow)], vec![Step::Weather(calm)]).await;
+        self.0.begin(FaultKind::Latency, &nodes, vec![Step::Weather(slow)]).await;
     }
 
     /// Ends those partitions and delays.
     pub async fn heal(&self) {
-        self.0.end(FaultKind::Halves, None).await;
-        self.0.end(FaultKind::Latency, None).await;
+        self.0.end(FaultKind::Halves, None);
+        self.0.end(FaultKind::Latency, None);
     }
 
     /// Sets a node's wall clock so many milliseconds ahead; a negative number sets it back.
     pub async fn skew(&self, node: usize, ahead_ms: i64) {
-        let [set, undo] = [ahead_ms, 0].map(|ahead_ms| vec![Step::SetWall { node, ahead_ms }]);
-        self.0.begin(FaultKind::ClockSet, &[node], set, undo).await;
+        self.0.begin(FaultKind::ClockSet, &[node], vec![Step::SetWall { node, ahead_ms }]).await;
     }
 
     /// Ends all those faults, the drawn ones, and the pauses and cuts of hosts. Then waits until every node is ready.
@@ -161,9 +156,6 @@ impl SimCluster {
 
     /// Takes any step of which Shoal's own scripts and faults are made, such as a one-way cut or a change of members. Nothing undoes it.
     pub async fn apply(&self, step: Step) {
-        if !matches!(step, Step::Wait(_)) {
-            self.0.note(&format!("{step:?}"));
-        }
         self.0.take(step).await;
     }
 }

@@ -7,12 +7,11 @@ use super::{
 use crate::{
     cluster::{Order, set_weather, until},
     content::KeyId,
-    fault::{FaultKind, Step, Weather},
+    fault::{Fault, FaultKind, Step, Weather, undone},
     history::Action,
-    journal::OpenIncident,
-    nemesis::settled,
+    options::Options,
     plan::Load,
-    workload::{self, Callers},
+    workload::{Callers, press},
     world::World,
 };
 use futures::future::join_all;
@@ -46,8 +45,8 @@ pub(crate) struct Controls {
     /// The tasks that inject faults, and what tells them to stop.
     pub(crate) lanes: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) stop: watch::Sender<bool>,
-    /// The faults that a test has begun, each with the steps that undo it.
-    by_hand: Mutex<Vec<(OpenIncident, Vec<Step>)>>,
+    /// The faults that a test has begun, each with the number of its incident.
+    by_hand: Mutex<Vec<(Fault, usize)>>,
     clients: Mutex<StdRng>,
     hosts: Arc<Hosts>,
 }
@@ -66,24 +65,16 @@ impl Controls {
         }
     }
 
-    pub(super) fn seed(&self) -> u64 {
-        self.world.options.seed
+    pub(super) fn options(&self) -> &Options {
+        &self.world.options
     }
 
     pub(super) fn size(&self) -> usize {
         self.world.cluster.size()
     }
 
-    pub(super) fn calm(&self) -> Weather {
-        self.world.options.weather
-    }
-
     pub(super) fn owners(&self, key: &Key) -> Vec<usize> {
         self.world.cluster.owners_of(key)
-    }
-
-    pub(super) fn note(&self, text: &str) {
-        self.world.journal.note(text);
     }
 
     pub(super) async fn step(&self, name: &str) -> bool {
@@ -127,12 +118,15 @@ impl Controls {
 
     pub(super) async fn change_members(&self, node: usize, change: fn(usize) -> Step) -> bool {
         self.checked(&[node]);
-        self.note(&format!("{:?}", change(node)));
-        self.take_on(KeyId(0), change(node)).await
+        self.take(change(node)).await
     }
 
-    pub(super) async fn take(&self, step: Step) {
-        self.take_on(KeyId(0), step).await;
+    /// Takes a step, and notes it in the timeline.
+    pub(super) async fn take(&self, step: Step) -> bool {
+        if !matches!(step, Step::Wait(_)) {
+            self.world.journal.note(&format!("{step:?}"));
+        }
+        self.take_on(KeyId(0), step).await
     }
 
     /// Takes a step of a fault that is about `key`. Returns false if a wait or a change has timed out, or a stop has left no snapshot.
@@ -161,37 +155,36 @@ impl Controls {
             Step::BeginCall { client, via, call } => self.callers.begin(world, client, via, call).await,
             Step::AwaitAnswer(client) => self.callers.answered(client).await,
             Step::Burst(calls) => self.burst(calls, key),
-            Step::Write(via) => workload::press(world, via, key, Action::Write { ttl: None }),
-            Step::WriteBriefly(via, ttl) => {
-                workload::press(world, via, key, Action::Write { ttl: Some(ttl) })
-            }
-            Step::Persist(via) => workload::press(world, via, key, Action::Touch { ttl: None }),
-            Step::Read(via) => workload::press(world, via, key, Action::Read),
+            Step::Write(via) => press(world, via, key, Action::Write { ttl: None }),
+            Step::WriteBriefly(via, ttl) => press(world, via, key, Action::Write { ttl: Some(ttl) }),
+            Step::Persist(via) => press(world, via, key, Action::Touch { ttl: None }),
+            Step::Read(via) => press(world, via, key, Action::Read),
             step => cluster.apply(step),
         }
         true
     }
 
     /// Begins a fault that lasts until the test ends it.
-    pub(super) async fn begin(&self, kind: FaultKind, nodes: &[usize], steps: Vec<Step>, undo: Vec<Step>) {
-        let incident = self.world.journal.begin_incident(kind, self.checked(nodes));
-        self.by_hand.lock().push((incident, undo));
+    pub(super) async fn begin(&self, kind: FaultKind, nodes: &[usize], steps: Vec<Step>) {
+        let nodes = self.checked(nodes);
+        let incident = self.world.journal.begin_incident(kind, &nodes);
+        self.by_hand.lock().push((Fault { kind, nodes, steps: steps.clone() }, incident));
         for step in steps {
-            self.take(step).await;
+            self.take_on(KeyId(0), step).await;
         }
     }
 
     /// Ends those of a kind, on one node or on all.
-    pub(super) async fn end(&self, kind: FaultKind, node: Option<usize>) {
+    pub(super) fn end(&self, kind: FaultKind, node: Option<usize>) {
         self.checked(node.as_slice());
-        self.undo(|it| it.kind == kind && node.is_none_or(|node| it.nodes == [node])).await;
+        self.undo(|it| it.kind == kind && node.is_none_or(|node| it.nodes == [node]));
     }
 
     /// Ends every fault, and waits until the nodes are ready and linked.
     pub(crate) async fn recover(&self) -> Result<(), String> {
         self.stop.send_replace(true);
         self.hosts.recover(&self.world.journal);
-        self.undo(|_| true).await;
+        self.undo(|_| true);
         self.await_lanes().await;
         set_weather(PERFECT);
         self.await_health().await
@@ -201,7 +194,8 @@ impl Controls {
     pub(crate) async fn await_lanes(&self) {
         let lanes = mem::take(&mut *self.lanes.lock());
         join_all(lanes).await;
-        workload::pressed(&self.world).await;
+        let calls = mem::take(&mut self.world.state.lock().pressed);
+        join_all(calls).await;
     }
 
     pub(crate) async fn await_health(&self) -> Result<(), String> {
@@ -217,32 +211,25 @@ impl Controls {
         Ok(())
     }
 
-    async fn undo(&self, is_meant: impl Fn(&OpenIncident) -> bool) {
-        let ended = Vec::from_iter(self.by_hand.lock().extract_if(.., |(incident, _)| is_meant(incident)));
-        for (incident, steps) in ended {
-            for step in steps {
-                self.take(step).await;
-            }
-            let journal = &self.world.journal;
-            journal.undo_incident(&incident);
-            journal.end_incident(&incident, settled(incident.kind, incident.from, journal.now()));
+    fn undo(&self, is_meant: impl Fn(&Fault) -> bool) {
+        let world = &self.world;
+        for (fault, incident) in self.by_hand.lock().extract_if(.., |(fault, _)| is_meant(fault)) {
+            let calm = fault.kind.is_weather().then_some(Step::Weather(world.options.weather));
+            world.cluster.apply(undone(&fault.steps).into_iter().chain(calm));
+            world.journal.undo_incident(incident);
         }
     }
 
     fn burst(&self, calls: u16, first: KeyId) {
         let (nodes, keys) = (self.world.cluster.nodes(), self.world.plan.shared_keys());
-        let calls = usize::from(if self.world.plan.has(Load::Atomic) {
-            calls.min(keys.len() as u16 * ATOMIC_BURST)
-        } else {
-            calls
-        });
-        for call in 0..calls {
-            let action = if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read };
-            workload::press(
+        let most = if self.world.plan.has(Load::Atomic) { keys.len() as u16 * ATOMIC_BURST } else { calls };
+        let targets = nodes.iter().cycle().zip(keys.iter().cycle().skip(first.0.into()));
+        for (call, (via, key)) in (0..calls.min(most)).zip(targets) {
+            press(
                 &self.world,
-                nodes[call % nodes.len()],
-                keys[(usize::from(first.0) + call) % keys.len()],
-                action,
+                *via,
+                *key,
+                if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read },
             );
         }
     }

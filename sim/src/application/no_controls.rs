@@ -1,21 +1,20 @@
 //! Stands in for the controls in a build without the simulator. Tests compile there, and no cluster ever exists.
 
 use super::host::{Action, Task};
-use crate::fault::{FaultKind, Step, Weather};
+use crate::{
+    fault::{FaultKind, Step},
+    options::Options,
+};
 use shoal_client::{Client, ClientConfig, Key};
 
 pub(crate) enum Controls {}
 
 impl Controls {
-    pub(super) fn seed(&self) -> u64 {
+    pub(super) fn options(&self) -> &Options {
         match *self {}
     }
 
     pub(super) fn size(&self) -> usize {
-        match *self {}
-    }
-
-    pub(super) fn calm(&self) -> Weather {
         match *self {}
     }
 
@@ -33,8 +32,6 @@ impl Controls {
 
     pub(super) async fn take(&self, _: Step) {}
 
-    pub(super) fn note(&self, _: &str) {}
-
     pub(super) async fn step(&self, _: &str) -> bool {
         match *self {}
     }
@@ -43,9 +40,9 @@ impl Controls {
 
     pub(super) fn act_on(&self, _: &str, _: Action) {}
 
-    pub(super) async fn begin(&self, _: FaultKind, _: &[usize], _: Vec<Step>, _: Vec<Step>) {}
+    pub(super) async fn begin(&self, _: FaultKind, _: &[usize], _: Vec<Step>) {}
 
-    pub(super) async fn end(&self, _: FaultKind, _: Option<usize>) {}
+    pub(super) fn end(&self, _: FaultKind, _: Option<usize>) {}
 
     pub(super) async fn recover(&self) -> Result<(), String> {
         match *self {}

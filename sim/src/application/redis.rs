@@ -1,7 +1,7 @@
 //! A Redis client for Shoal's own tests of applications.
 
 use super::SimCluster;
-use crate::workload::resp::{Connections, Endpoint, Timeout, entry};
+use crate::workload::resp::{Connections, Timeout};
 use shoal_proto::types::Output;
 use std::time::Duration;
 
@@ -25,12 +25,9 @@ impl SimRedis {
         lines: &[String],
         timeout: Duration,
     ) -> Vec<Result<Output, String>> {
-        let world = &self.cluster.0.world;
-        let (endpoint, began) = (Endpoint::new(world.cluster.resp_address(node)), world.journal.now());
-        let replies = self.connections.pipeline(endpoint, lines, Timeout::Each(timeout)).await;
-        for (line, reply) in lines.iter().zip(&replies) {
-            world.journal.record(entry(node, line, began..world.journal.now(), reply));
-        }
-        replies.into_iter().map(|reply| reply.map_err(|failure| failure.error)).collect()
+        let journal = &self.cluster.0.world.journal;
+        let replies = self.connections.timed(journal, (node, ""), lines, Timeout::Each(timeout)).await;
+        replies.iter().for_each(|(entry, _)| journal.record(entry.clone()));
+        replies.into_iter().map(|(_, reply)| reply.map_err(|failure| failure.error)).collect()
     }
 }

@@ -94,8 +94,8 @@ impl Simulation {
             return Err(Violation::new("boot", format!("the cluster has not formed{why}")));
         }
         workload::prepare(&world).await;
-        nemesis::start(&cluster);
         let mut loads = workload::start(&world);
+        nemesis::start(&cluster, &mut loads);
         let test = async move || {
             hosts.enter_test();
             test(cluster).await.map_err(|error| match error.downcast::<Violation>() {

@@ -76,28 +76,21 @@ impl Cluster {
 
     /// Who owns the keys of the workload, as the node sees it that knows the newest record.
     pub(crate) fn owners(&self) -> BTreeMap<KeyId, Vec<usize>> {
-        let first =
-            |(key, groups): (KeyId, Vec<Vec<usize>>)| (key, groups.into_iter().next().unwrap_or_default());
-        self.newest_view()
-            .map_or_else(BTreeMap::new, |view| self.groups(&view).into_iter().map(first).collect())
+        let owners = self.keys.iter().map(|key| (*key, self.owners_of(&key.to_key())));
+        owners.filter(|(_, owners)| !owners.is_empty()).collect()
     }
 
     /// Who owns any key, in the same way.
     pub(crate) fn owners_of(&self, key: &Key) -> Vec<usize> {
-        let Some(view) = self.newest_view() else { return Vec::new() };
-        let owners = view.vnode_of(key.as_bytes()).and_then(|vnode| view.owner_sets(vnode).next());
-        owners
-            .into_iter()
-            .flatten()
-            .filter_map(|owner| self.number_of(&view.member(*owner).node_id))
-            .collect()
+        self.newest_view().and_then(|view| self.groups(&view, key).into_iter().next()).unwrap_or_default()
     }
 
     /// The number of the newest record that any node knows, and the owners by it, unless it is `known`.
     pub(crate) fn owners_unless(&self, known: Option<RecordNumber>) -> Option<(RecordNumber, OwnerGroups)> {
         let view = self.newest_view()?;
         let number = view.record()?.number();
-        (Some(number) != known).then(|| (number, self.groups(&view)))
+        let groups = self.keys.iter().map(|key| (*key, self.groups(&view, &key.to_key())));
+        (Some(number) != known).then(|| (number, groups.collect()))
     }
 
     fn newest_view(&self) -> Option<Arc<ClusterView>> {
@@ -105,16 +98,11 @@ impl Cluster {
         views.max_by_key(|view| view.record().map(|record| record.number()))
     }
 
-    /// The owners of every key of the workload: one group, or two while they change.
-    fn groups(&self, view: &ClusterView) -> OwnerGroups {
-        let numbers = |group: &[u16]| -> Vec<usize> {
-            group.iter().filter_map(|owner| self.number_of(&view.member(*owner).node_id)).collect()
-        };
-        let groups_of = |key: KeyId| {
-            let vnode = view.vnode_of(key.to_key().as_bytes())?;
-            Some((key, view.owner_sets(vnode).map(numbers).collect()))
-        };
-        self.keys.iter().copied().filter_map(groups_of).collect()
+    /// The owners of a key: one group, or two while they change.
+    fn groups(&self, view: &ClusterView, key: &Key) -> Vec<Vec<usize>> {
+        let groups = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owner_sets(vnode));
+        let number = |owner: &u16| self.number_of(&view.member(*owner).node_id);
+        groups.map(|group| group.iter().filter_map(number).collect()).collect()
     }
 
     fn number_of(&self, name: &NodeId) -> Option<usize> {
@@ -123,4 +111,11 @@ impl Cluster {
             tenant.region.is_some() && tenant.config.node_id == *name
         })
     }
+}
+
+/// The sum of a node's counters whose names begin with `name`.
+pub(crate) fn metric(node: &RunningNode, name: &str) -> u64 {
+    let text = node.info().metrics_text();
+    let lines = text.lines().filter(|line| line.starts_with(name));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }

@@ -3,18 +3,22 @@
 //! Machines are numbered: first the founders of each region, then gateways, then spares that are off. A method that names no
 //! region concerns the first.
 
+mod clock;
 mod contents;
+mod disk;
 mod orders;
 mod process;
+mod state_directory;
 mod tenant;
 
+pub(crate) use contents::metric;
 pub(crate) use orders::Order;
 pub(crate) use tenant::{REGIONS, Tenant};
 
 use crate::{
     content::KeyId,
     evidence::Health,
-    fault::{How, Quirk, Step, Weather},
+    fault::{How, Quirk, Step, Weather, apart},
     plan::{Episode, Plan},
     skew::Skew,
 };
@@ -50,6 +54,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
 /// Streams that a node opens to each other node: one for small operations, one for what would hold them up.
 const STREAMS_PER_PEER: usize = 2;
+
+pub(crate) const ALWAYS: hooks::Quirk = hooks::Quirk::Percent(100);
 
 /// What orders the records of the ring.
 pub(crate) type RecordNumber = (u64, Phase);
@@ -125,11 +131,6 @@ impl Cluster {
     /// Where clients reach a node.
     pub(crate) fn client_address(&self, node: usize) -> String {
         address(node, GRPC_PORT).to_string()
-    }
-
-    /// Where Redis clients reach it.
-    pub(crate) fn resp_address(&self, node: usize) -> SocketAddr {
-        address(node, RESP_PORT)
     }
 
     pub(crate) fn set_wire(&self, node: usize, wire: hooks::Wire) {
@@ -218,8 +219,17 @@ impl Cluster {
         nodes
     }
 
-    /// Does one step of a fault to a node or the network.
-    pub(crate) fn apply(&self, step: Step) {
+    /// The steps that cut these machines off from all others.
+    pub(crate) fn isolation(&self, side: &[usize]) -> Vec<Step> {
+        apart(side, &Vec::from_iter(0..self.size()))
+    }
+
+    /// Does the steps of a fault that take no time to the nodes and the network.
+    pub(crate) fn apply(&self, steps: impl IntoIterator<Item = Step>) {
+        steps.into_iter().for_each(|step| self.apply_one(step));
+    }
+
+    fn apply_one(&self, step: Step) {
         let handle = Handle::current();
         let net = NetSim::current();
         let machine = |node: usize| self.machines[node].0;
@@ -258,11 +268,8 @@ impl Cluster {
                 hooks::arm(quirk.place(), &self.known_as(node, quirk), how);
             }
             Step::Behave { node, quirk } => hooks::disarm(quirk.place(), &self.known_as(node, quirk)),
-            Step::Write(_) | Step::WriteBriefly(..) | Step::Persist(_) | Step::Read(_) | Step::Burst(_) => {}
-            Step::Stop(_) | Step::Wait(_) | Step::AwaitReady(_) | Step::AwaitCrash(_) => {}
-            Step::Leave(_) | Step::BeginJoin(_) | Step::Join(_) | Step::Recover(_) => {}
-            Step::Replace { .. } | Step::BeginReplace { .. } => {}
-            Step::Call { .. } | Step::BeginCall { .. } | Step::AwaitAnswer(_) => {}
+            // `Controls::take_on` takes those that need time or a client.
+            _ => {}
         }
     }
 
@@ -310,7 +317,20 @@ pub(crate) async fn until(limit: Duration, holds: impl Fn() -> bool) -> bool {
     timeout(limit, come).await.is_ok()
 }
 
-/// Where the node on this machine gossips.
+/// Has the node of this name misbehave at a place of its code, or behave again.
+pub(crate) fn set_hook(place: &'static str, node: &NodeId, how: Option<hooks::Quirk>) {
+    match how {
+        Some(how) => hooks::arm(place, node.as_str(), how),
+        None => hooks::disarm(place, node.as_str()),
+    }
+}
+
+/// Where Redis clients reach the node on this machine.
+pub(crate) fn resp_address(node: usize) -> SocketAddr {
+    address(node, RESP_PORT)
+}
+
+/// Where it gossips.
 pub(crate) fn gossip_address(node: usize) -> SocketAddr {
     address(node, GOSSIP_PORT)
 }

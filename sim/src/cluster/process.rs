@@ -1,10 +1,10 @@
 //! Runs the node of a machine, as `shoal serve` does.
 
-use super::{Tenant, ip};
-use crate::{plan::Plan, skew::SkewedClock};
+use super::{ALWAYS, Tenant, clock::SkewedClock, ip, set_hook};
+use crate::plan::Plan;
 use madsim::{runtime::Handle, task::NodeId as Machine, time::TimeHandle};
 use parking_lot::Mutex;
-use shoal_membership::{Env, Seed, hooks};
+use shoal_membership::{Env, Seed};
 use shoal_node::{Node, NodeError, RunningNode, Sockets};
 use shoal_proto::types::UnixMillis;
 use std::{
@@ -82,11 +82,11 @@ impl Process {
     async fn serve(&self) -> Result<(), NodeError> {
         let Tenant { config, start, directory, joins, replaces, live, .. } = self.tenant.lock().clone();
         let boot = self.state.boots.fetch_add(1, Relaxed);
-        if self.begins_old && boot.is_multiple_of(2) {
-            hooks::arm(OLD_PROTOCOL, config.node_id.as_str(), hooks::Quirk::Percent(100));
-        } else {
-            hooks::disarm(OLD_PROTOCOL, config.node_id.as_str());
-        }
+        set_hook(
+            OLD_PROTOCOL,
+            &config.node_id,
+            (self.begins_old && boot.is_multiple_of(2)).then_some(ALWAYS),
+        );
         // A node that starts again draws new randomness, as it would in production.
         let (seed, snapshot) =
             (self.seed.derive(&format!("boot {boot}")), Some(directory.snapshot.clone() as _));

@@ -1,11 +1,12 @@
 //! The node that a machine starts: its settings, its disk, and what its operator expects of it.
 
-use super::{GOSSIP_PORT, GRPC_PORT, HTTP_PORT, RESP_PORT, address, gossip_address};
+use super::{
+    GOSSIP_PORT, GRPC_PORT, HTTP_PORT, RESP_PORT, address, disk::SimulatedDisk, gossip_address,
+    state_directory::StateDirectory,
+};
 use crate::{
-    disk::SimulatedDisk,
     judges::progress::Role,
     plan::{LONG_GRACE, Load, Names, Plan},
-    state_directory::StateDirectory,
 };
 use rand::RngExt as _;
 use shoal_membership::{Secrets, config::GossipConfig};
@@ -102,13 +103,17 @@ impl Tenant {
             let secrets = Secrets::new(["a secret of the regions"]);
             start.regions = Some(RegionConfig::new(REGIONS[region].into(), others.collect(), secrets));
         }
+        let live =
+            [("redeliver_pops", "true", shape.redelivers), ("pipeline_order", "slot", shape.orders_by_slot)];
+        let live =
+            live.iter().filter(|it| it.2).map(|&(name, value, _)| (name.into(), value.into())).collect();
         Self {
             config,
             start,
             directory: Arc::default(),
             joins: is_founder && shape.founders_join,
             replaces: None,
-            live: Vec::from_iter(shape.redelivers.then(|| ("redeliver_pops".into(), "true".into()))),
+            live,
             region: Some(region),
             role: if is_founder { Role::Member } else { Role::Any },
             is_suspect: false,

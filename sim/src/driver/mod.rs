@@ -11,7 +11,7 @@ use crate::{
     journal::Journal,
     judges::{Event, Fact},
     options::Options,
-    plan::Part,
+    plan::{AnyFault, Part},
     report::Report,
     steps::{Taken, exchange},
     timeline::{Entry, Fate},
@@ -79,7 +79,7 @@ fn end(options: Options, journal: &Journal, verdict: Verdict) -> Ended {
     let mut report = Report {
         checked: verdict.checked,
         situations: hooks::met(),
-        simulated_ms: journal.elapsed().as_millis() as u64,
+        simulated_ms: journal.now().0 / 1_000,
         messages: journal.messages(),
         trace_hash: journal.hash(),
         ..Report::new(options, &evidence, verdict.violations)
@@ -89,7 +89,8 @@ fn end(options: Options, journal: &Journal, verdict: Verdict) -> Ended {
     for (entry, event) in &verdict.history {
         match event {
             Event::Episode(episode) => {
-                let count = report.faults.entry(Part::Episode(*episode).to_string()).or_default();
+                let count =
+                    report.faults.entry(Part::Fault(AnyFault::Episode(*episode)).to_string()).or_default();
                 count.injected += 1;
                 count.bit +=
                     u32::from(calls().any(|(call, _)| entry.from <= call.to && call.from <= entry.to));

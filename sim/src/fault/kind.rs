@@ -1,207 +1,132 @@
+use FaultKind::*;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// The kinds of faults a seed can draw.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum FaultKind {
+/// Declares the kinds, each with its name.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
+        /// The kinds of faults a seed can draw.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub enum FaultKind { $($(#[$doc])* $kind,)* }
+
+        impl FaultKind {
+            /// All kinds.
+            pub const ALL: [Self; 34] = [$(Self::$kind),*];
+
+            /// What people call it.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                [$($name),*][self as usize]
+            }
+        }
+    };
+}
+
+kinds! {
     /// A node dies and comes back with empty memory.
-    Restart,
+    Restart = "restart",
     /// All nodes do, one after the other.
-    RollingRestart,
+    RollingRestart = "rolling restart",
     /// A node dies at a certain point of its work, such as between an apply and its acknowledgement.
-    CrashPoint,
+    CrashPoint = "crash point",
     /// A node falls silent without closing its streams, and dies.
-    SilentDeath,
+    SilentDeath = "silent death",
     /// A node stays away for longer than writes are kept for it.
-    LongDeath,
+    LongDeath = "long death",
     /// A node stops for a while.
-    Pause,
+    Pause = "pause",
     /// A node answers its peers, but late.
-    SlowOwner,
+    SlowOwner = "slow owner",
     /// The nodes split in two groups that do not hear each other.
-    Halves,
+    Halves = "halves",
     /// Every node hears a majority, each another one.
-    MajoritiesRing,
+    MajoritiesRing = "majorities ring",
     /// A few nodes are cut off one by one, and come back in another order.
-    SwizzleClog,
+    SwizzleClog = "swizzle clog",
     /// One node no longer hears another.
-    OneWay,
+    OneWay = "one way",
     /// A node hears no other and no other hears it.
-    Isolate,
+    Isolate = "isolate",
     /// A node is told nothing by gossip, while data flows.
-    GossipCut,
+    GossipCut = "gossip cut",
     /// What a node is sent by peers vanishes, while gossip flows.
-    DataCut,
+    DataCut = "data cut",
     /// A node loses all its streams to peers.
-    BreakStreams,
+    BreakStreams = "break streams",
     /// Messages arrive twice, and old ones again.
-    Repeat,
+    Repeat = "repeat",
     /// A coordinator sends writes to as few owners as its level asks.
-    MinimalQuorum,
+    MinimalQuorum = "minimal quorum",
     /// Packets get lost.
-    Loss,
+    Loss = "loss",
     /// Packets take longer.
-    Latency,
+    Latency = "latency",
     /// Now and then a packet takes seconds.
-    Spikes,
+    Spikes = "spikes",
     /// Many calls at once.
-    Burst,
+    Burst = "burst",
     /// Messages of a coordinator are held back while another owner restarts, and arrive after it has.
-    LateAcrossRestart,
+    LateAcrossRestart = "late across restart",
     /// A node restarts empty within reach of a co-owner that lags, and out of reach of the one that does not.
-    RestartApart,
+    RestartApart = "restart apart",
     /// A node's wall clock is set, and later set right.
-    ClockSet,
+    ClockSet = "clock set",
     /// A node's wall clock is set to and fro.
-    ClockStrobe,
+    ClockStrobe = "clock strobe",
     /// A node restarts with a wall clock that is wrong, and is written through at once.
-    RestartAstray,
+    RestartAstray = "restart astray",
     /// A node whose monotonic clock has leapt, and others, read a value that is about to expire.
-    ExpiryApart,
+    ExpiryApart = "expiry apart",
     /// All nodes stop in order and start again.
-    FullRestart,
+    FullRestart = "full restart",
     /// A value is written through a node whose clock has leapt, and then through one that has not heard of that.
-    WritersApart,
+    WritersApart = "writers apart",
     /// A value is made to stay, of which one owner does not hear before it expires there.
-    PersistApart,
+    PersistApart = "persist apart",
     /// A node leaves the ring, whatever else is happening, and joins again, some in the place of another.
-    LeaveAndJoin,
+    LeaveAndJoin = "leave and join",
     /// So does one that dies as it joins, and comes back once it was given up.
-    DieJoining,
+    DieJoining = "die joining",
     /// One node joins while another is to leave: two changes are asked for at once.
-    TwoAtOnce,
+    TwoAtOnce = "two at once",
     /// A minority is cut off for longer than any window: writes are no longer kept for it, and others wait for it no longer.
-    LongSplit,
+    LongSplit = "long split",
 }
 
 impl FaultKind {
-    /// All kinds.
-    pub const ALL: [Self; 34] = [
-        Self::Restart,
-        Self::RollingRestart,
-        Self::CrashPoint,
-        Self::SilentDeath,
-        Self::LongDeath,
-        Self::Pause,
-        Self::SlowOwner,
-        Self::Halves,
-        Self::MajoritiesRing,
-        Self::SwizzleClog,
-        Self::OneWay,
-        Self::Isolate,
-        Self::GossipCut,
-        Self::DataCut,
-        Self::BreakStreams,
-        Self::Repeat,
-        Self::MinimalQuorum,
-        Self::Loss,
-        Self::Latency,
-        Self::Spikes,
-        Self::Burst,
-        Self::LateAcrossRestart,
-        Self::RestartApart,
-        Self::ClockSet,
-        Self::ClockStrobe,
-        Self::RestartAstray,
-        Self::ExpiryApart,
-        Self::PersistApart,
-        Self::FullRestart,
-        Self::WritersApart,
-        Self::LeaveAndJoin,
-        Self::DieJoining,
-        Self::TwoAtOnce,
-        Self::LongSplit,
-    ];
-
     /// It concerns the network as a whole, and may go on while others come and go.
     #[must_use]
     pub fn is_weather(self) -> bool {
-        matches!(self, Self::Loss | Self::Latency | Self::Spikes)
+        matches!(self, Loss | Latency | Spikes)
     }
 
     /// It only changes who the owners are, and goes on while other faults come and go.
     #[must_use]
     pub fn is_change(self) -> bool {
-        matches!(self, Self::LeaveAndJoin | Self::TwoAtOnce)
+        matches!(self, LeaveAndJoin | TwoAtOnce)
     }
 
     /// It is drawn apart from the others, with what tries changes of the members most.
     #[must_use]
     pub fn is_of_members(self) -> bool {
-        self.is_change() || matches!(self, Self::DieJoining | Self::LongSplit)
+        self.is_change() || matches!(self, DieJoining | LongSplit)
     }
 
     /// The nodes it hits cannot be counted on meanwhile.
     #[must_use]
     pub fn takes_nodes_out(self) -> bool {
-        !matches!(
-            self,
-            Self::Loss
-                | Self::BreakStreams
-                | Self::Repeat
-                | Self::GossipCut
-                | Self::Burst
-                | Self::ClockSet
-                | Self::ClockStrobe
-                | Self::ExpiryApart
-                | Self::LeaveAndJoin
-                | Self::TwoAtOnce
-        )
+        !self.is_change()
+            && !matches!(
+                self,
+                Loss | BreakStreams | Repeat | GossipCut | Burst | ClockSet | ClockStrobe | ExpiryApart
+            )
     }
 
     /// It is about one key, whose owners play different parts.
     #[must_use]
     pub fn is_scripted(self) -> bool {
-        matches!(
-            self,
-            Self::LateAcrossRestart
-                | Self::RestartApart
-                | Self::ExpiryApart
-                | Self::PersistApart
-                | Self::WritersApart
-        )
-    }
-
-    /// What people call it.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Restart => "restart",
-            Self::RollingRestart => "rolling restart",
-            Self::CrashPoint => "crash point",
-            Self::SilentDeath => "silent death",
-            Self::LongDeath => "long death",
-            Self::Pause => "pause",
-            Self::SlowOwner => "slow owner",
-            Self::Halves => "halves",
-            Self::MajoritiesRing => "majorities ring",
-            Self::SwizzleClog => "swizzle clog",
-            Self::OneWay => "one way",
-            Self::Isolate => "isolate",
-            Self::GossipCut => "gossip cut",
-            Self::DataCut => "data cut",
-            Self::BreakStreams => "break streams",
-            Self::Repeat => "repeat",
-            Self::MinimalQuorum => "minimal quorum",
-            Self::Loss => "loss",
-            Self::Latency => "latency",
-            Self::Spikes => "spikes",
-            Self::Burst => "burst",
-            Self::LateAcrossRestart => "late across restart",
-            Self::RestartApart => "restart apart",
-            Self::ClockSet => "clock set",
-            Self::ClockStrobe => "clock strobe",
-            Self::RestartAstray => "restart astray",
-            Self::ExpiryApart => "expiry apart",
-            Self::PersistApart => "persist apart",
-            Self::FullRestart => "full restart",
-            Self::WritersApart => "writers apart",
-            Self::LeaveAndJoin => "leave and join",
-            Self::DieJoining => "die joining",
-            Self::TwoAtOnce => "two at once",
-            Self::LongSplit => "long split",
-        }
+        matches!(self, LateAcrossRestart | RestartApart | ExpiryApart | PersistApart | WritersApart)
     }
 }
 

@@ -3,21 +3,20 @@
 //! [`FaultKind`] is what a seed draws from, [`Step`] what the simulation can do to a cluster; `network`, `machine`,
 //! `clocks` and `scripted` say which steps each kind is made of.
 //!
-//! A new fault is a `FaultKind` and its steps, the last of which undo the first. New steps go to [`Step`] and `Cluster::apply`.
+//! Programs match on all kinds and steps, so a new fault is an episode: see `docs/internals/TESTING.md`.
 //! To let a node misbehave, put `buggify`, `stall` or `crash_point` into the product and its name into `Quirk`.
 //! `takes_nodes_out` exempts operations on their keys from the share that must succeed.
 
 mod clocks;
 mod kind;
-mod links;
+mod lists;
 mod machine;
 mod network;
 mod scripted;
 mod step;
 
 pub use kind::FaultKind;
-#[cfg(madsim)]
-pub(crate) use links::links;
+pub(crate) use lists::{apart, cuts, lasting, undone};
 pub use step::{How, Quirk, Step, Weather};
 
 use rand::{Rng, RngExt, seq::SliceRandom};
@@ -55,66 +54,80 @@ impl Fault {
     /// is about.
     #[must_use]
     pub fn draw(kind: FaultKind, rng: &mut impl Rng, mut nodes: Vec<usize>, scene: &Scene) -> Self {
+        use FaultKind::*;
+        use Quirk::{
+            RepeatGossip, RepeatRequests, ReplayGossip, ReplayRequests, SwallowGossip, SwallowRequests,
+        };
         if !kind.is_scripted() {
             nodes.shuffle(rng);
         }
-        let first = nodes[0];
-        match kind {
-            FaultKind::Restart => machine::restart(rng, first),
-            FaultKind::RollingRestart => machine::rolling_restart(rng, nodes),
-            FaultKind::CrashPoint => machine::crash_point(rng, first),
-            FaultKind::SilentDeath => machine::silent_death(rng, &nodes),
-            FaultKind::LongDeath => machine::long_death(rng, first, scene),
-            FaultKind::Pause => machine::pause(rng, first),
-            FaultKind::SlowOwner => machine::slow_owner(rng, first),
-            FaultKind::MinimalQuorum => machine::minimal_quorum(rng, first),
-            FaultKind::BreakStreams => machine::break_streams(rng, first),
-            FaultKind::Burst => machine::burst(rng, nodes),
-            FaultKind::Halves => network::halves(rng, nodes),
-            FaultKind::MajoritiesRing => network::majorities_ring(rng, &nodes),
-            FaultKind::SwizzleClog => network::swizzle_clog(rng, &nodes),
-            FaultKind::OneWay => network::one_way(rng, &nodes),
-            FaultKind::Isolate => network::isolate(rng, &nodes),
-            FaultKind::GossipCut => network::gossip_cut(rng, first),
-            FaultKind::DataCut => network::data_cut(rng, first),
-            FaultKind::Repeat => network::repeat(rng, first),
-            FaultKind::Loss | FaultKind::Latency | FaultKind::Spikes => {
-                network::weather(kind, rng, nodes, scene)
+        let (node, all) = (nodes[0], nodes.len());
+        let often = |quirk, percent| Step::Misbehave { node, quirk, how: How::Percent(percent) };
+        // How many nodes it hits, counted from the first.
+        let (hit, steps) = match kind {
+            Restart => (1, lasting(&[machine::goes_down(rng)(node)], wait(rng, 100, 8_000))),
+            RollingRestart => (all, machine::rolling_restart(rng, &nodes)),
+            FullRestart => (all, machine::full_restart(rng, &nodes)),
+            CrashPoint => (1, machine::crash_point(rng, node)),
+            SilentDeath => (1, machine::silent_death(rng, &nodes)),
+            LongDeath => (1, lasting(&[Step::Kill(node)], beyond(scene.hint_window, rng, 200, 2_000))),
+            Pause => (1, lasting(&[Step::Pause(node)], wait(rng, 100, 8_000))),
+            SlowOwner => (1, machine::slow_owner(rng, node)),
+            MinimalQuorum => {
+                (1, lasting(&[often(Quirk::MinimalQuorum, rng.random_range(30..=100))], a_while(rng)))
             }
-            FaultKind::LateAcrossRestart => scripted::late_across_restart(rng, &nodes),
-            FaultKind::RestartApart => scripted::restart_apart(rng, &nodes),
-            FaultKind::ClockSet => clocks::set(rng, first),
-            FaultKind::ClockStrobe => clocks::strobe(rng, first),
-            FaultKind::RestartAstray => clocks::restart_astray(rng, first),
-            FaultKind::ExpiryApart => scripted::expiry_apart(rng, &nodes),
-            FaultKind::PersistApart => scripted::persist_apart(rng, &nodes),
-            FaultKind::FullRestart => machine::full_restart(rng, nodes),
-            FaultKind::WritersApart => scripted::writers_apart(rng, &nodes),
-            FaultKind::LeaveAndJoin => machine::leave_and_join(rng, &nodes),
-            FaultKind::DieJoining => machine::die_joining(rng, first, scene),
-            FaultKind::TwoAtOnce => machine::two_at_once(&nodes),
-            FaultKind::LongSplit => network::long_split(rng, nodes, scene),
-        }
-    }
-
-    fn new(
-        kind: FaultKind,
-        nodes: impl IntoIterator<Item = usize>,
-        steps: impl IntoIterator<Item = Step>,
-    ) -> Self {
-        Self { kind, nodes: nodes.into_iter().collect(), steps: steps.into_iter().collect() }
-    }
-
-    /// A node that misbehaves at some places for a while.
-    fn misbehaving(kind: FaultKind, node: usize, quirks: &[(Quirk, How)], lasts: Step) -> Self {
-        let begin = quirks.iter().map(|(quirk, how)| Step::Misbehave { node, quirk: *quirk, how: *how });
-        let end = quirks.iter().map(|(quirk, _)| Step::Behave { node, quirk: *quirk });
-        Self::new(kind, [node], begin.chain(lasts).chain(end))
+            BreakStreams => (1, vec![Step::BreakStreams(node), wait(rng, 100, 1_000)]),
+            Burst => (all, vec![Step::Burst(rng.random_range(20..=80)), wait(rng, 100, 1_000)]),
+            Halves => network::split(&nodes, rng.random_range(1..=(all - 1) / 2), a_while(rng)),
+            Isolate => network::split(&nodes, 1, a_while(rng)),
+            LongSplit => network::split(
+                &nodes,
+                (all - 1) / 2,
+                beyond(scene.hint_window.max(scene.patience), rng, 500, 3_000),
+            ),
+            // Of three nodes two hear only the third.
+            MajoritiesRing if all == 3 => (2, lasting(&apart(&[node], &nodes[..2]), a_while(rng))),
+            MajoritiesRing => (all, network::majorities_ring(rng, &nodes)),
+            SwizzleClog => network::swizzle_clog(rng, &nodes),
+            OneWay => (2, lasting(&cuts(&[node], &nodes[1..2]), a_while(rng))),
+            GossipCut => {
+                (1, lasting(&[often(SwallowGossip, rng.random_range(50..=100))], wait(rng, 2_000, 8_000)))
+            }
+            DataCut => {
+                (1, lasting(&[often(SwallowRequests, rng.random_range(30..=100))], wait(rng, 500, 5_000)))
+            }
+            Repeat => {
+                let quirks = [RepeatRequests, ReplayRequests, RepeatGossip, ReplayGossip];
+                (1, lasting(&quirks.map(|quirk| often(quirk, rng.random_range(5..=50))), a_while(rng)))
+            }
+            Loss | Latency | Spikes => (all, network::weather(kind, rng, scene.calm)),
+            ClockSet => (1, lasting(&[clocks::set(rng, node)], a_while(rng))),
+            ClockStrobe => (1, clocks::strobe(rng, node)),
+            RestartAstray => (1, clocks::restart_astray(rng, node)),
+            LateAcrossRestart => (4, scripted::late_across_restart(rng, &nodes)),
+            RestartApart => (3, scripted::restart_apart(rng, &nodes)),
+            ExpiryApart => (3, scripted::expiry_apart(rng, &nodes)),
+            PersistApart => (3, scripted::persist_apart(rng, &nodes)),
+            WritersApart => (3, scripted::writers_apart(rng, &nodes)),
+            LeaveAndJoin => (2, machine::leave_and_join(rng, &nodes)),
+            DieJoining => (1, machine::die_joining(node, beyond(scene.patience, rng, 500, 3_000))),
+            TwoAtOnce => (2, machine::two_at_once(node, nodes[1])),
+        };
+        nodes.truncate(hit);
+        Self { kind, nodes, steps }
     }
 }
 
 fn wait(rng: &mut impl Rng, min_ms: u64, max_ms: u64) -> Step {
-    Step::Wait(Duration::from_millis(rng.random_range(min_ms..=max_ms)))
+    beyond(Duration::ZERO, rng, min_ms, max_ms)
+}
+
+fn a_while(rng: &mut impl Rng) -> Step {
+    wait(rng, 1_000, 8_000)
+}
+
+fn beyond(window: Duration, rng: &mut impl Rng, min_ms: u64, max_ms: u64) -> Step {
+    Step::Wait(window + Duration::from_millis(rng.random_range(min_ms..=max_ms)))
 }
 
 /// Draws which kinds a run has: between four and half of them. Whether members change is drawn apart.

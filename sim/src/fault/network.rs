@@ -1,101 +1,36 @@
 //! Faults of the network: who hears whom, and when.
 
-use super::{
-    Fault, FaultKind, Scene,
-    links::{both_ways, cut, cut_for, links, mend},
-    step::{How, Quirk, Step, Weather},
-    wait,
-};
+use super::{FaultKind, Step, Weather, a_while, apart, lasting, undone, wait};
 use rand::{Rng, RngExt, seq::SliceRandom};
-use std::{collections::BTreeSet, time::Duration};
 
-pub(super) fn halves(rng: &mut impl Rng, nodes: Vec<usize>) -> Fault {
-    let count = rng.random_range(1..=(nodes.len() - 1) / 2);
-    let lasts = wait(rng, 1_000, 8_000);
-    split(FaultKind::Halves, nodes, count, lasts)
-}
-
-/// The smaller part is as large as it can be.
-pub(super) fn long_split(rng: &mut impl Rng, nodes: Vec<usize>, scene: &Scene) -> Fault {
-    let count = (nodes.len() - 1) / 2;
-    let beyond = scene.hint_window.max(scene.patience) + Duration::from_millis(rng.random_range(500..=3_000));
-    split(FaultKind::LongSplit, nodes, count, Step::Wait(beyond))
-}
-
-fn split(kind: FaultKind, mut nodes: Vec<usize>, count: usize, lasts: Step) -> Fault {
-    let minority = nodes.split_off(nodes.len() - count);
-    let links = both_ways(&links(&nodes, &minority));
-    Fault::new(kind, minority, cut_for(&links, lasts))
+pub(super) fn split(nodes: &[usize], count: usize, lasts: Step) -> (usize, Vec<Step>) {
+    (count, lasting(&apart(&nodes[..count], nodes), lasts))
 }
 
 /// The nodes stand in a circle, and each hears as many neighbours on either side as make a majority.
-pub(super) fn majorities_ring(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn majorities_ring(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let size = nodes.len();
     let reach = (size / 2).div_ceil(2);
     let distance = |a: usize, b: usize| (b - a).min(size - (b - a));
     let pairs = (0..size).flat_map(|a| (a + 1..size).map(move |b| (a, b)));
-    let apart = pairs.filter(|(a, b)| distance(*a, *b) > reach).map(|(a, b)| (nodes[a], nodes[b]));
-    let mut apart: Vec<_> = apart.collect();
-    if apart.is_empty() {
-        // Of three nodes two hear only the third.
-        apart.push((nodes[0], nodes[1]));
+    let far = pairs.filter(|(a, b)| distance(*a, *b) > reach);
+    lasting(&Vec::from_iter(far.flat_map(|(a, b)| apart(&[nodes[a]], &[nodes[b]]))), a_while(rng))
+}
+
+pub(super) fn swizzle_clog(rng: &mut impl Rng, nodes: &[usize]) -> (usize, Vec<Step>) {
+    let (count, mut nodes, mut steps) = (rng.random_range(1..nodes.len()), nodes.to_vec(), Vec::new());
+    for place in 0..count {
+        steps.extend(apart(&[nodes[place]], &nodes[place..]).into_iter().chain(wait(rng, 50, 1_500)));
     }
-    let hit: BTreeSet<usize> = apart.iter().flat_map(|(a, b)| [*a, *b]).collect();
-    Fault::new(FaultKind::MajoritiesRing, hit, cut_for(&both_ways(&apart), wait(rng, 1_000, 8_000)))
-}
-
-pub(super) fn swizzle_clog(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
-    let count = rng.random_range(1..=nodes.len() - 1);
-    let mut clogged = nodes[..count].to_vec();
-    let mut steps = Vec::new();
-    for (place, node) in clogged.iter().enumerate() {
-        let others: Vec<usize> = nodes.iter().copied().filter(|n| !clogged[..=place].contains(n)).collect();
-        steps.extend(cut(&both_ways(&links(&[*node], &others))));
-        steps.push(wait(rng, 50, 1_500));
+    nodes[..count].shuffle(rng);
+    for place in (0..count).rev() {
+        steps
+            .extend(undone(&apart(&[nodes[place]], &nodes[place..])).into_iter().chain(wait(rng, 50, 1_500)));
     }
-    clogged.shuffle(rng);
-    for (place, node) in clogged.iter().enumerate() {
-        let others: Vec<usize> =
-            nodes.iter().copied().filter(|n| n != node && !clogged[place..].contains(n)).collect();
-        steps.extend(mend(&both_ways(&links(&[*node], &others))));
-        steps.push(wait(rng, 50, 1_500));
-    }
-    Fault::new(FaultKind::SwizzleClog, clogged, steps)
+    (count, steps)
 }
 
-pub(super) fn one_way(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
-    let links = [(nodes[0], nodes[1])];
-    Fault::new(FaultKind::OneWay, nodes[..2].iter().copied(), cut_for(&links, wait(rng, 1_000, 8_000)))
-}
-
-pub(super) fn isolate(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
-    let links = both_ways(&links(&nodes[..1], &nodes[1..]));
-    Fault::new(FaultKind::Isolate, [nodes[0]], cut_for(&links, wait(rng, 1_000, 8_000)))
-}
-
-pub(super) fn gossip_cut(rng: &mut impl Rng, node: usize) -> Fault {
-    let quirks = [(Quirk::SwallowGossip, How::Percent(rng.random_range(50..=100)))];
-    Fault::misbehaving(FaultKind::GossipCut, node, &quirks, wait(rng, 2_000, 8_000))
-}
-
-pub(super) fn data_cut(rng: &mut impl Rng, node: usize) -> Fault {
-    let quirks = [(Quirk::SwallowRequests, How::Percent(rng.random_range(30..=100)))];
-    Fault::misbehaving(FaultKind::DataCut, node, &quirks, wait(rng, 500, 5_000))
-}
-
-pub(super) fn repeat(rng: &mut impl Rng, node: usize) -> Fault {
-    let mut percent = || How::Percent(rng.random_range(5..=50));
-    let quirks = [
-        (Quirk::RepeatRequests, percent()),
-        (Quirk::ReplayRequests, percent()),
-        (Quirk::RepeatGossip, percent()),
-        (Quirk::ReplayGossip, percent()),
-    ];
-    Fault::misbehaving(FaultKind::Repeat, node, &quirks, wait(rng, 1_000, 8_000))
-}
-
-pub(super) fn weather(kind: FaultKind, rng: &mut impl Rng, nodes: Vec<usize>, scene: &Scene) -> Fault {
-    let calm = scene.calm;
+pub(super) fn weather(kind: FaultKind, rng: &mut impl Rng, calm: Weather) -> Vec<Step> {
     let storm = match kind {
         FaultKind::Loss => Weather { loss_percent: rng.random_range(2..=30), ..calm },
         FaultKind::Spikes => Weather { spikes: true, ..calm },
@@ -105,5 +40,5 @@ pub(super) fn weather(kind: FaultKind, rng: &mut impl Rng, nodes: Vec<usize>, sc
         }
     };
     let lasts = if kind == FaultKind::Spikes { wait(rng, 200, 1_500) } else { wait(rng, 2_000, 10_000) };
-    Fault::new(kind, nodes, [Step::Weather(storm), lasts, Step::Weather(calm)])
+    vec![Step::Weather(storm), lasts, Step::Weather(calm)]
 }

@@ -1,61 +1,40 @@
 //! Faults that bring the writes along for which they are dangerous.
 
-use super::{
-    Fault, FaultKind, REBUILD,
-    links::{both_ways, cut, links, mend},
-    step::Step,
-    wait,
-};
+use super::{REBUILD, Step, apart, cuts, lasting, undone, wait};
 use rand::{Rng, RngExt};
 use std::time::Duration;
 
 /// A write counted on an owner before its empty restart and on another after it stands on one owner alone.
-pub(super) fn late_across_restart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn late_across_restart(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let (victim, late, later) = (nodes[0], nodes[1], nodes[2]);
     let coordinator = nodes.get(3).copied().unwrap_or(later);
     let mut steps = vec![Step::Cut { from: coordinator, to: late }];
-    if coordinator != later {
-        steps.push(Step::Cut { from: coordinator, to: later });
-    }
-    steps.extend([
-        Step::Write(coordinator),
-        wait(rng, 20, 200),
-        Step::Write(coordinator),
-        wait(rng, 20, 100),
-    ]);
+    steps.extend([200, 100].into_iter().flat_map(|ms| [Step::Write(coordinator), wait(rng, 20, ms)]));
     steps.extend([Step::Kill(victim), wait(rng, 1, 200), Step::Start(victim), Step::AwaitReady(REBUILD)]);
     steps.push(Step::Mend { from: coordinator, to: late });
     for _ in 0..3 {
         steps.extend([wait(rng, 20, 400), Step::Read(victim), Step::Read(later)]);
     }
-    if coordinator != later {
-        steps.push(Step::Mend { from: coordinator, to: later });
-    }
-    let hit = nodes.iter().copied().take(4);
-    Fault::new(FaultKind::LateAcrossRestart, hit, steps)
+    if coordinator == later { steps } else { lasting(&cuts(&[coordinator], &[later]), steps) }
 }
 
 /// A write that stood on the victim and one other owner: after the restart it stands on the other alone, which nobody
 /// reaches, and the victim together with the third owner must not pretend to know better.
-pub(super) fn restart_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn restart_apart(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let (victim, holder, lagging) = (nodes[0], nodes[1], nodes[2]);
-    let rest: Vec<usize> = nodes.iter().copied().filter(|node| *node != lagging).collect();
-    let others: Vec<usize> = rest.iter().copied().filter(|node| *node != holder).collect();
-    let around = both_ways(&links(&[lagging], &others));
-    let (between, apart) = (both_ways(&[(lagging, holder)]), both_ways(&links(&[holder], &others)));
-    let mut steps: Vec<Step> = cut(&around).chain(cut(&between)).collect();
+    let [behind, beyond] = [lagging, holder].map(|node| apart(&[node], &[&[victim], &nodes[3..]].concat()));
+    let mut steps = behind.clone();
     steps.extend([wait(rng, 10, 200), Step::Write(victim), wait(rng, 50, 500), Step::Kill(victim)]);
-    steps.extend(cut(&apart).chain(mend(&around)));
+    steps.extend([beyond.clone(), undone(&behind)].concat());
     steps.extend([wait(rng, 10, 1_000), Step::Start(victim)]);
     for _ in 0..4 {
         steps.extend([wait(rng, 50, 800), Step::Read(victim), Step::Read(lagging)]);
     }
-    steps.extend(mend(&between).chain(mend(&apart)));
-    Fault::new(FaultKind::RestartApart, nodes[..3].iter().copied(), steps)
+    lasting(&apart(&[lagging], &[holder]), [steps, undone(&beyond)].concat())
 }
 
 /// Once one coordinator has judged a value expired, none may show it any more, however slow its clock.
-pub(super) fn expiry_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn expiry_apart(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let (fast, slow) = (nodes[0], nodes[1]);
     let ttl = Duration::from_millis(rng.random_range(500..=900));
     let leap = Duration::from_millis(rng.random_range(100..=300));
@@ -63,11 +42,11 @@ pub(super) fn expiry_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
     for _ in 0..10 {
         steps.extend([Step::Read(fast), wait(rng, 5, 40), Step::Read(slow), wait(rng, 5, 40)]);
     }
-    Fault::new(FaultKind::ExpiryApart, nodes[..3].iter().copied(), steps)
+    steps
 }
 
 /// What is persisted stays, whatever an owner makes of the expiry it knows.
-pub(super) fn persist_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn persist_apart(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let (late, via, other) = (nodes[0], nodes[1], nodes[2]);
     let ttl = Duration::from_millis(rng.random_range(700..=1_500));
     let mut steps = vec![Step::WriteBriefly(other, ttl), wait(rng, 100, 200)];
@@ -76,11 +55,11 @@ pub(super) fn persist_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
         steps.extend([Step::Read(late), wait(rng, 20, 100), Step::Read(other), wait(rng, 20, 100)]);
     }
     steps.extend([Step::Mend { from: via, to: late }, wait(rng, 100, 1_000), Step::Read(late)]);
-    Fault::new(FaultKind::PersistApart, nodes[..3].iter().copied(), steps)
+    steps
 }
 
 /// Two writes, one after the other: the first by a clock that is ahead, and the second by one that has not heard of it.
-pub(super) fn writers_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
+pub(super) fn writers_apart(rng: &mut impl Rng, nodes: &[usize]) -> Vec<Step> {
     let (fast, slow, other) = (nodes[0], nodes[1], nodes[2]);
     let leap = Duration::from_millis(rng.random_range(100..=200));
     let mut steps = vec![Step::Leap(fast, leap), Step::Cut { from: fast, to: slow }];
@@ -89,5 +68,5 @@ pub(super) fn writers_apart(rng: &mut impl Rng, nodes: &[usize]) -> Fault {
         steps.extend([Step::Read(other), wait(rng, 20, 100), Step::Read(slow), wait(rng, 20, 100)]);
     }
     steps.push(Step::Mend { from: fast, to: slow });
-    Fault::new(FaultKind::WritersApart, nodes[..3].iter().copied(), steps)
+    steps
 }

@@ -200,6 +200,25 @@ pub enum Step {
     AwaitCrash(Duration),
 }
 
+impl Step {
+    /// The step that ends what this one begins.
+    pub(crate) fn undoing(self) -> Option<Self> {
+        Some(match self {
+            Self::Kill(node) | Self::Stop(node) => Self::Start(node),
+            Self::Pause(node) => Self::Resume(node),
+            Self::Cut { from, to } => Self::Mend { from, to },
+            Self::Misbehave { node, quirk, .. } => Self::Behave { node, quirk },
+            Self::SetWall { node, .. } => Self::SetWall { node, ahead_ms: 0 },
+            _ => return None,
+        })
+    }
+
+    /// What others ask of a node from now on waits for so long before it is looked at.
+    pub(crate) fn slow(node: usize, millis: u64) -> Self {
+        Self::Misbehave { node, quirk: Quirk::SlowOwner, how: How::Slow(Duration::from_millis(millis)) }
+    }
+}
+
 /// A step is a sequence of one.
 impl IntoIterator for Step {
     type Item = Self;

@@ -2,11 +2,7 @@
 //! the bound on what monotonic clocks drift.
 
 use super::Violation;
-use crate::{
-    evidence::Evidence,
-    history::{Action, Answer, Operation},
-};
-use shoal_proto::types::Tag;
+use crate::{evidence::Evidence, history::Action};
 use std::time::Duration;
 
 /// Tags that were made before their call began, or after they were seen.
@@ -14,43 +10,25 @@ use std::time::Duration;
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let history = &evidence.history;
     let wrong = history.operations.iter().filter_map(|operation| {
-        let tag = named(operation)?;
+        let tag = operation.seen().or(operation.acknowledged())?.tag;
         let latest = history.wall(operation.end.plus(history.clock_bound));
         let is_ahead = tag.millis() > latest;
         // A client that routes by itself makes tags by a reading that may have been on its way for a while.
         let age = if operation.via.is_none() { history.call_timeout } else { Duration::ZERO };
         let made = tag.millis().checked_add(history.clock_bound + age);
-        let is_behind =
-            is_made_here(operation) && made.is_some_and(|made| made < history.wall(operation.start));
-        let how = if is_ahead { "ahead of" } else { "behind" };
-        (is_ahead || is_behind).then(|| {
-            let what = format!("{operation}: its tag is {how} the cluster's time");
-            Violation::on("cluster time", history, operation.key, operation.end, what)
-        })
+        let is_made_here = matches!(operation.action, Action::Write { .. } | Action::Delete);
+        let is_behind = is_made_here && made.is_some_and(|made| made < history.wall(operation.start));
+        let what = format!("has a tag {} the cluster's time", if is_ahead { "ahead of" } else { "behind" });
+        (is_ahead || is_behind).then(|| Violation::at("cluster time", history, operation, &what))
     });
     wrong.collect()
-}
-
-/// The tag that an answer names.
-fn named(operation: &Operation) -> Option<Tag> {
-    match operation.answer {
-        Answer::Hit { tag, .. } | Answer::Acknowledged { tag, .. } => Some(tag),
-        Answer::Miss { tag, .. } => tag,
-        Answer::Failed { .. } => None,
-    }
-}
-
-/// The call made the tag that its answer names.
-fn is_made_here(operation: &Operation) -> bool {
-    matches!(operation.action, Action::Write { .. } | Action::Delete)
-        && matches!(operation.answer, Answer::Acknowledged { .. })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::*;
-    use shoal_proto::types::{UnixMillis, WriterId};
+    use crate::{history::Operation, invariants::testing::*};
+    use shoal_proto::types::{Tag, UnixMillis, WriterId};
 
     fn made_at(operation: Operation, millis: u64) -> Operation {
         let ticks = Tag::first_tick(UnixMillis(millis));

@@ -13,11 +13,8 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let history = &evidence.history;
     let bound = history.call_timeout + GRACE;
     let late = history.operations.iter().filter(|operation| operation.end > operation.start.plus(bound));
-    late.map(|operation| {
-        let what = format!("{operation} took longer than {} ms", bound.as_millis());
-        Violation::on("deadlines", history, operation.key, operation.end, what)
-    })
-    .collect()
+    let what = format!("took longer than {} ms", bound.as_millis());
+    late.map(|operation| Violation::at("deadlines", history, operation, &what)).collect()
 }
 
 #[cfg(test)]

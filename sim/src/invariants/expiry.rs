@@ -13,10 +13,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
         _ => false,
     });
-    late.map(|hit| {
-        Violation::on("expiry", history, hit.key, hit.end, format!("{hit} began after the value had expired"))
-    })
-    .collect()
+    late.map(|hit| Violation::at("expiry", history, hit, "began after the value had expired")).collect()
 }
 
 #[cfg(test)]

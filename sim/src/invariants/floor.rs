@@ -1,54 +1,32 @@
 //! The sweep behind freshness and monotonic reads: what was known before a read began bounds what it may return.
 
 use super::Violation;
-use crate::{
-    content::KeyId,
-    history::{History, Operation, Rank},
-};
+use crate::history::{History, Operation, Rank};
 
-/// An operation that proves that a version of its key was on a quorum when it ended.
-pub(super) struct Witness<'a> {
-    pub(super) rank: Rank,
-    pub(super) operation: &'a Operation,
-}
-
-/// The quorum reads of `key` that returned less than a witness which ended before they began.
-///
-/// Sorted by time once; then one pass that carries the largest rank known so far.
+/// The quorum reads that `are_judged`, and returned less than a *witness* which ended before they began. A witness is an operation
+/// at a quorum that `proves` a version of its key.
 pub(super) fn check(
     invariant: &str,
     history: &History,
-    key: KeyId,
-    witnesses: Vec<Witness<'_>>,
-) -> Vec<Violation> {
-    check_reads(invariant, history, key, witnesses, |_| true)
-}
-
-/// The same for the reads that `are_judged`.
-pub(super) fn check_reads(
-    invariant: &str,
-    history: &History,
-    key: KeyId,
-    mut witnesses: Vec<Witness<'_>>,
+    proves: fn(&Operation) -> Option<Rank>,
     are_judged: fn(&Operation) -> bool,
 ) -> Vec<Violation> {
-    witnesses.sort_by_key(|witness| witness.operation.end);
-    let mut reads: Vec<&Operation> =
-        history.on(key).filter(|op| !op.is_mutation() && history.is_quorum(op) && are_judged(op)).collect();
-    reads.sort_by_key(|read| read.start);
-
-    let mut known = witnesses.iter().peekable();
-    let mut floor: Option<&Witness<'_>> = None;
     let mut violations = Vec::new();
-    for read in reads {
-        while let Some(witness) = known.next_if(|witness| witness.operation.end < read.start) {
-            if floor.is_none_or(|largest| witness.rank > largest.rank) {
-                floor = Some(witness);
+    for key in history.keys() {
+        let at_quorum = || history.on(key).filter(|operation| history.is_quorum(operation));
+        let mut witnesses = Vec::from_iter(at_quorum().filter_map(|it| Some((proves(it)?, it))));
+        witnesses.sort_by_key(|(_, witness)| witness.end);
+        let mut reads = Vec::from_iter(at_quorum().filter(|it| !it.is_mutation() && are_judged(it)));
+        reads.sort_by_key(|read| read.start);
+        // One pass carries the largest rank known so far.
+        let (mut known, mut floor) = (witnesses.into_iter().peekable(), None);
+        for read in reads {
+            while let Some(next) = known.next_if(|(_, witness)| witness.end < read.start) {
+                floor = floor.filter(|(largest, _)| *largest >= next.0).or(Some(next));
             }
-        }
-        if let Some(floor) = floor.filter(|floor| !satisfies(history, read, floor.rank)) {
-            let what = format!("{read} came after {}", floor.operation);
-            violations.push(Violation::on(invariant, history, key, read.end, what));
+            if let Some((_, witness)) = floor.filter(|(rank, _)| !satisfies(history, read, *rank)) {
+                violations.push(Violation::at(invariant, history, read, &format!("came after {witness}")));
+            }
         }
     }
     violations

@@ -4,7 +4,7 @@
 
 use super::Violation;
 use crate::{
-    content::{self, Content, KeyId, WriteId},
+    content::{self, Content, WriteId},
     evidence::Evidence,
     history::{Action, Answer, Operation},
 };
@@ -21,9 +21,6 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let answered = history.operations.iter().filter(is_flush);
     let flushes: Vec<(&Operation, Tag)> =
         answered.filter_map(|operation| Some((operation, operation.own_tag()?))).collect();
-    if flushes.is_empty() {
-        return Vec::new();
-    }
     let is_write = |operation: &&Operation| matches!(operation.action, Action::Write { .. });
     let acknowledged = history.operations.iter().filter(is_write).filter(|write| history.is_quorum(write));
     let writes: BTreeMap<WriteId, &Operation> = acknowledged.map(|write| (write.write_id(), write)).collect();
@@ -50,15 +47,10 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
     }
     let at = evidence.converged.at;
-    for (node, store) in &evidence.converged.stores {
-        for (key, stamped) in store {
-            let content = stamped.value().map(content::decode);
-            if let (Some(key), Some((write, flush))) =
-                (KeyId::parse(key), content.and_then(|content| outlived(&content, at)))
-            {
-                let what = format!("node {node} holds what {write} stored before {flush}");
-                violations.push(Violation::on(NAME, history, key, at, what));
-            }
+    for (node, key, entry) in evidence.converged.entries() {
+        if let Some((write, flush)) = entry.value().and_then(|value| outlived(&content::decode(value), at)) {
+            let what = format!("node {node} holds what {write} stored before {flush}");
+            violations.push(Violation::on(NAME, history, key, at, what));
         }
     }
     violations
@@ -70,10 +62,6 @@ mod tests {
     use crate::invariants::testing::*;
     use shoal_proto::types::Entry;
 
-    fn broken(operations: Vec<Operation>) -> usize {
-        check(&evidence(operations)).len()
-    }
-
     fn read_of(write: &Operation, time: std::ops::Range<u64>, tag: u64) -> Operation {
         hit(1, time, tag).of(write.write_id())
     }
@@ -82,29 +70,29 @@ mod tests {
     fn what_was_acknowledged_before_a_flush_is_not_read_after_it_whatever_its_tag() {
         let write = || write(1, 0..10, 5);
         for tag in [4, 6] {
-            assert_eq!(broken(vec![write(), flush(11..20, tag), read_of(&write(), 21..22, 5)]), 1);
+            assert_eq!(count(check, [write(), flush(11..20, tag), read_of(&write(), 21..22, 5)]), 1);
         }
         // It overlaps the write, or the read overlaps it.
-        assert_eq!(broken(vec![write(), flush(9..20, 4), read_of(&write(), 21..22, 5)]), 0);
-        assert_eq!(broken(vec![write(), flush(11..20, 6), read_of(&write(), 20..22, 5)]), 0);
+        assert_eq!(count(check, [write(), flush(9..20, 4), read_of(&write(), 21..22, 5)]), 0);
+        assert_eq!(count(check, [write(), flush(11..20, 6), read_of(&write(), 20..22, 5)]), 0);
     }
 
     #[test]
     fn neither_lower_levels_nor_a_flush_that_was_not_answered_promise_anything() {
         let (weak, strong) = (write(1, 0..10, 5).at_one(), write(1, 0..10, 5));
-        assert_eq!(broken(vec![weak.clone(), flush(11..20, 4), read_of(&weak, 21..22, 5)]), 0);
-        assert_eq!(broken(vec![strong.clone(), flush(11..20, 4), read_of(&strong, 21..22, 5).at_one()]), 0);
-        assert_eq!(broken(vec![strong.clone(), flush(11..20, 4).maybe(), read_of(&strong, 21..22, 5)]), 0);
+        assert_eq!(count(check, [weak.clone(), flush(11..20, 4), read_of(&weak, 21..22, 5)]), 0);
+        assert_eq!(count(check, [strong.clone(), flush(11..20, 4), read_of(&strong, 21..22, 5).at_one()]), 0);
+        assert_eq!(count(check, [strong.clone(), flush(11..20, 4).maybe(), read_of(&strong, 21..22, 5)]), 0);
     }
 
     #[test]
     fn what_is_written_after_a_flush_is_newer() {
-        assert_eq!(broken(vec![flush(0..10, 5), write(1, 11..20, 6)]), 0);
-        assert_eq!(broken(vec![flush(0..10, 5), write(1, 11..20, 5)]), 1);
-        assert_eq!(broken(vec![flush(0..10, 5), delete(1, 11..20, 4)]), 1);
-        assert_eq!(broken(vec![flush(0..10, 5), write(1, 9..20, 4)]), 0);
+        assert_eq!(count(check, [flush(0..10, 5), write(1, 11..20, 6)]), 0);
+        assert_eq!(count(check, [flush(0..10, 5), write(1, 11..20, 5)]), 1);
+        assert_eq!(count(check, [flush(0..10, 5), delete(1, 11..20, 4)]), 1);
+        assert_eq!(count(check, [flush(0..10, 5), write(1, 9..20, 4)]), 0);
         // One owner that was out of sight may not have heard of it.
-        assert_eq!(broken(vec![flush(0..10, 5), write(1, 11..20, 4).at_one()]), 0);
+        assert_eq!(count(check, [flush(0..10, 5), write(1, 11..20, 4).at_one()]), 0);
     }
 
     #[test]

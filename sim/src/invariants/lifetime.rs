@@ -22,10 +22,8 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         let is_gone = is_deleted(history, miss.key, tag)
             || history.may_be_flushed(touched, miss.end)
             || (tag != touched && is_replaced(history, miss, touched, fastest));
-        (lives(expires_at, fastest) && !is_gone).then(|| {
-            let what = format!("{miss} came after {touch}");
-            Violation::on("lifetime", history, miss.key, miss.end, what)
-        })
+        (lives(expires_at, fastest) && !is_gone)
+            .then(|| Violation::at("lifetime", history, miss, &format!("came after {touch}")))
     });
     early.collect()
 }
@@ -65,31 +63,27 @@ mod tests {
     use super::*;
     use crate::{history::is_raised, invariants::testing::*};
 
-    fn early(operations: Vec<Operation>) -> usize {
-        check(&evidence(operations)).len()
-    }
-
     #[test]
     fn what_was_persisted_does_not_expire() {
         let persisted = || touch(1, 2..3, 5);
-        assert_eq!(early(vec![persisted(), miss_of(1, 11..12, 5)]), 1);
-        assert_eq!(early(vec![persisted(), miss_of(1, 11..12, 6)]), 0);
-        assert_eq!(early(vec![persisted(), miss_of(1, 3..12, 5)]), 0);
-        assert_eq!(early(vec![persisted().at_one(), miss_of(1, 11..12, 5)]), 0);
-        assert_eq!(early(vec![persisted(), delete(1, 4..5, 5), miss_of(1, 11..12, 5)]), 0);
-        assert_eq!(early(vec![persisted(), flush(4..15, 6), miss_of(1, 11..12, 5)]), 0, "flushed");
-        assert_eq!(early(vec![persisted(), flush(4..15, 4), miss_of(1, 11..12, 5)]), 1, "an older flush");
+        assert_eq!(count(check, [persisted(), miss_of(1, 11..12, 5)]), 1);
+        assert_eq!(count(check, [persisted(), miss_of(1, 11..12, 6)]), 0);
+        assert_eq!(count(check, [persisted(), miss_of(1, 3..12, 5)]), 0);
+        assert_eq!(count(check, [persisted().at_one(), miss_of(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [persisted(), delete(1, 4..5, 5), miss_of(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [persisted(), flush(4..15, 6), miss_of(1, 11..12, 5)]), 0, "flushed");
+        assert_eq!(count(check, [persisted(), flush(4..15, 4), miss_of(1, 11..12, 5)]), 1, "an older flush");
     }
 
     #[test]
     fn the_tombstone_of_a_round_ends_a_value_only_after_something_else_has_ended_it() {
         let of_round = (1..).map(|bits| (1 << bits) - 1).find(|it| is_raised(tag(5), tag(*it))).unwrap();
         let missed = || miss_of(1, 11..12, of_round);
-        assert_eq!(early(vec![touch(1, 2..3, 5), missed()]), 1);
-        assert_eq!(early(vec![touch(1, 2..3, 5), flush(4..5, 6), missed()]), 0);
-        assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 6), missed()]), 0);
-        assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 4), missed()]), 1, "an older deletion");
-        let after = |write| early(vec![touch(1, 2..3, 5), write, missed()]);
+        assert_eq!(count(check, [touch(1, 2..3, 5), missed()]), 1);
+        assert_eq!(count(check, [touch(1, 2..3, 5), flush(4..5, 6), missed()]), 0);
+        assert_eq!(count(check, [touch(1, 2..3, 5), delete(1, 4..5, 6), missed()]), 0);
+        assert_eq!(count(check, [touch(1, 2..3, 5), delete(1, 4..5, 4), missed()]), 1, "an older deletion");
+        let after = |write| count(check, [touch(1, 2..3, 5), write, missed()]);
         assert_eq!(after(write(1, 4..5, 6).expiring(0)), 0);
         assert_eq!(after(write(1, 4..5, 4).expiring(0)), 1, "an older value has expired");
         assert_eq!(after(write(1, 4..5, 6).expiring(10_000)), 1, "the newer value lives");
@@ -100,16 +94,16 @@ mod tests {
         let before = at_ms(10_000 - CLOCK_BOUND_MS - 1);
         let after = at_ms(10_000 - CLOCK_BOUND_MS);
         let extended = || touch(1, 2..3, 5).expiring(10_000);
-        assert_eq!(early(vec![extended(), miss_of(1, before..before, 5)]), 1);
-        assert_eq!(early(vec![extended(), miss_of(1, after..after, 5)]), 0);
+        assert_eq!(count(check, [extended(), miss_of(1, before..before, 5)]), 1);
+        assert_eq!(count(check, [extended(), miss_of(1, after..after, 5)]), 0);
     }
 
     #[test]
     fn of_changes_that_overlap_either_may_stand_and_of_others_the_last_does() {
         let shortened = || touch(1, 4..5, 5).expiring(0);
-        assert_eq!(early(vec![touch(1, 2..3, 5), shortened(), miss_of(1, 11..12, 5)]), 0);
-        assert_eq!(early(vec![shortened(), touch(1, 6..7, 5), miss_of(1, 11..12, 5)]), 1);
-        assert_eq!(early(vec![shortened(), touch(1, 5..7, 5), miss_of(1, 11..12, 5)]), 0);
-        assert_eq!(early(vec![touch(1, 1..9, 0).maybe(), touch(1, 2..3, 5), miss_of(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [touch(1, 2..3, 5), shortened(), miss_of(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [shortened(), touch(1, 6..7, 5), miss_of(1, 11..12, 5)]), 1);
+        assert_eq!(count(check, [shortened(), touch(1, 5..7, 5), miss_of(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [touch(1, 1..9, 0).maybe(), touch(1, 2..3, 5), miss_of(1, 11..12, 5)]), 0);
     }
 }

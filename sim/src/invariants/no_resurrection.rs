@@ -56,34 +56,30 @@ mod tests {
     use super::*;
     use crate::invariants::testing::*;
 
-    fn resurrected(operations: Vec<Operation>) -> usize {
-        check(&evidence(operations)).len()
-    }
-
     #[test]
     fn a_hit_after_a_delete_needs_a_larger_tag() {
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, 11..12, 6)]), 0);
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, 11..12, 5)]), 1);
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, 11..12, 3)]), 1);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, 11..12, 6)]), 0);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, 11..12, 5)]), 1);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, 11..12, 3)]), 1);
     }
 
     #[test]
     fn before_the_acknowledgement_and_below_quorum_nothing_is_promised() {
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, 9..12, 3)]), 0);
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5).at_one(), hit(1, 11..12, 3)]), 0);
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, 11..12, 3).at_one()]), 0);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, 9..12, 3)]), 0);
+        assert_eq!(count(check, [delete(1, 0..10, 5).at_one(), hit(1, 11..12, 3)]), 0);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, 11..12, 3).at_one()]), 0);
     }
 
     #[test]
     fn once_the_owners_agree_a_hit_at_one_is_bound_too() {
         let late = CONVERGED_AT + 1;
-        assert_eq!(resurrected(vec![delete(1, 0..10, 5), hit(1, late..late + 1, 3).at_one()]), 1);
+        assert_eq!(count(check, [delete(1, 0..10, 5), hit(1, late..late + 1, 3).at_one()]), 1);
     }
 
     #[test]
     fn a_flush_deletes_every_key() {
-        assert_eq!(resurrected(vec![flush(0..10, 5), hit(1, 11..12, 5), hit(2, 11..12, 6)]), 1);
-        assert_eq!(resurrected(vec![flush(0..10, 5).maybe(), hit(1, 11..12, 5)]), 0);
+        assert_eq!(count(check, [flush(0..10, 5), hit(1, 11..12, 5), hit(2, 11..12, 6)]), 1);
+        assert_eq!(count(check, [flush(0..10, 5).maybe(), hit(1, 11..12, 5)]), 0);
     }
 
     #[test]

@@ -67,34 +67,32 @@ impl<'a> Judge<'a> {
     }
 
     fn stores(&mut self, snapshot: &Snapshot) {
-        for (node, store) in &snapshot.stores {
-            for (key, stamped) in store {
-                let (Some(key), Some(value)) = (KeyId::parse(key), stamped.value()) else { continue };
-                let version = stamped.version();
-                let stamp = (version.tag, version.expires_at);
-                let describe = || format!("node {node} holds {key} as {version:?}");
-                self.sighting(key, &content::decode(value), stamp, snapshot.at, describe);
-            }
+        for (node, key, entry) in snapshot.entries() {
+            let (version, Some(value)) = (entry.version(), entry.value()) else { continue };
+            let describe = || format!("node {node} holds {key} as {version:?}");
+            self.sighting(
+                key,
+                &content::decode(value),
+                (version.tag, version.expires_at),
+                snapshot.at,
+                describe,
+            );
         }
     }
 
     /// A tombstone keeps the expiry of what it stands for. Clients may make equal tags, so any of them will do.
     fn tombstones(&mut self, snapshot: &Snapshot) {
-        for (node, store) in &snapshot.stores {
-            for (key, stamped) in store {
-                let version = stamped.version();
-                let (Some(key), true, Some(_)) = (KeyId::parse(key), version.dead, version.expires_at) else {
-                    continue;
-                };
-                let known = self.expiries.get(&(key, version.tag));
-                let stamp = (version.tag, version.expires_at);
-                if known.is_some_and(|known| !known.contains(&version.expires_at))
-                    && !self.is_touched(key, stamp, snapshot.at)
-                {
-                    let what =
-                        format!("node {node} holds {key} as {version:?}, seen with expiries {known:?}");
-                    self.violations.push(Violation::on(NAME, self.history, key, snapshot.at, what));
-                }
+        for (node, key, entry) in snapshot.entries() {
+            let version = entry.version();
+            let known = self.expiries.get(&(key, version.tag));
+            let stamp = (version.tag, version.expires_at);
+            if version.dead
+                && version.expires_at.is_some()
+                && known.is_some_and(|known| !known.contains(&version.expires_at))
+                && !self.is_touched(key, stamp, snapshot.at)
+            {
+                let what = format!("node {node} holds {key} as {version:?}, seen with expiries {known:?}");
+                self.violations.push(Violation::on(NAME, self.history, key, snapshot.at, what));
             }
         }
     }
@@ -107,30 +105,25 @@ impl<'a> Judge<'a> {
         at: SimTime,
         describe: impl Fn() -> String,
     ) {
-        let author = match content {
-            Content::Of(write) => self.writes.get(write).copied(),
-            Content::Corrupt(_) => None,
+        let objection = match content {
+            Content::Corrupt(bytes) => format!("a damaged value ({bytes})"),
+            Content::Of(write) if write.key != key => format!("a value of {}", write.key),
+            Content::Of(write) => match self.writes.get(write) {
+                None => format!("a value that nobody wrote ({write})"),
+                Some(author) if author.start > at => format!("a value before it was written ({author})"),
+                Some(author) if author.may_have_happened() => {
+                    return self.stamped(*write, stamp, at, describe);
+                }
+                Some(author) => format!("a value whose write was refused ({author})"),
+            },
         };
-        let objection = match (content, author) {
-            (Content::Corrupt(bytes), _) => Some(format!("a damaged value ({bytes})")),
-            (Content::Of(write), _) if write.key != key => Some(format!("a value of {}", write.key)),
-            (Content::Of(write), None) => Some(format!("a value that nobody wrote ({write})")),
-            (_, Some(author)) if author.start > at => {
-                Some(format!("a value before it was written ({author})"))
-            }
-            (_, Some(author)) if !author.may_have_happened() => {
-                Some(format!("a value whose write was refused ({author})"))
-            }
-            _ => None,
-        };
-        match (content, objection) {
-            (_, Some(objection)) => {
-                let what = format!("{}: {objection}", describe());
-                self.violations.push(Violation::on(NAME, self.history, key, at, what));
-            }
-            (Content::Of(write), None) => self.stamped(*write, stamp, at, describe),
-            (Content::Corrupt(_), None) => {}
-        }
+        self.violations.push(Violation::on(
+            NAME,
+            self.history,
+            key,
+            at,
+            format!("{}: {objection}", describe()),
+        ));
     }
 
     /// Whether a change of expiry before `at` explains this one.
@@ -165,10 +158,7 @@ impl<'a> Judge<'a> {
 mod tests {
     use super::*;
     use crate::invariants::testing::*;
-
-    fn invented(operations: Vec<Operation>) -> usize {
-        check(&evidence(operations)).len()
-    }
+    use shoal_proto::types::Entry;
 
     fn written(tag: u64) -> Operation {
         write(1, 0..10, tag)
@@ -180,24 +170,24 @@ mod tests {
 
     #[test]
     fn a_hit_returns_what_was_written_under_the_tag_its_writer_was_told() {
-        assert_eq!(invented(vec![written(5), read_of(&written(5), 5)]), 0);
-        assert_eq!(invented(vec![written(5), read_of(&written(5), 6)]), 1);
+        assert_eq!(count(check, [written(5), read_of(&written(5), 5)]), 0);
+        assert_eq!(count(check, [written(5), read_of(&written(5), 6)]), 1);
     }
 
     #[test]
     fn a_value_keeps_its_expiry() {
         let write = || written(5).expiring(700);
-        assert_eq!(invented(vec![write(), read_of(&write(), 5).expiring(700)]), 0);
-        assert_eq!(invented(vec![write(), read_of(&write(), 5).expiring(800)]), 1);
-        assert_eq!(invented(vec![write(), read_of(&write(), 5)]), 1);
+        assert_eq!(count(check, [write(), read_of(&write(), 5).expiring(700)]), 0);
+        assert_eq!(count(check, [write(), read_of(&write(), 5).expiring(800)]), 1);
+        assert_eq!(count(check, [write(), read_of(&write(), 5)]), 1);
     }
 
     #[test]
     fn a_change_of_expiry_may_have_been_seen_before_a_flush_made_it_fail() {
         let change = |number| Operation { action: Action::Touch { ttl: None }, ..miss_of(1, 12..40, number) };
         let seen = read_of(&written(5), 5).expiring(800);
-        assert_eq!(invented(vec![written(5), seen.clone(), change(5)]), 0);
-        assert_eq!(invented(vec![written(5), seen, change(6)]), 1);
+        assert_eq!(count(check, [written(5), seen.clone(), change(5)]), 0);
+        assert_eq!(count(check, [written(5), seen, change(6)]), 1);
     }
 
     #[test]
@@ -205,43 +195,44 @@ mod tests {
         let bound = (1 << 22) - 1;
         let seen = |number| read_of(&written(5), number);
         for change in [touch(1, 12..18, 5), touch(1, 12..18, 5).maybe()] {
-            assert_eq!(invented(vec![written(5), change.clone(), seen(bound)]), 0);
-            assert_eq!(invented(vec![written(5), change, seen(bound - 1)]), 1);
+            assert_eq!(count(check, [written(5), change.clone(), seen(bound)]), 0);
+            assert_eq!(count(check, [written(5), change, seen(bound - 1)]), 1);
         }
-        assert_eq!(invented(vec![written(5), seen(bound)]), 1);
+        assert_eq!(count(check, [written(5), seen(bound)]), 1);
     }
 
     #[test]
     fn without_an_acknowledgement_all_sightings_must_still_agree() {
         let write = || written(0).maybe();
-        assert_eq!(invented(vec![write(), read_of(&write(), 5), read_of(&write(), 5)]), 0);
-        assert_eq!(invented(vec![write(), read_of(&write(), 5), read_of(&write(), 6)]), 1);
+        assert_eq!(count(check, [write(), read_of(&write(), 5), read_of(&write(), 5)]), 0);
+        assert_eq!(count(check, [write(), read_of(&write(), 5), read_of(&write(), 6)]), 1);
     }
 
     #[test]
     fn values_from_nowhere_from_elsewhere_from_the_future_and_refused_ones_are_violations() {
         let stranger = WriteId { client: 9, sequence: 9, key: KeyId(1) };
-        assert_eq!(invented(vec![hit(1, 20..30, 5).of(stranger)]), 1);
+        assert_eq!(count(check, [hit(1, 20..30, 5).of(stranger)]), 1);
         let elsewhere = write(2, 0..10, 5);
-        assert_eq!(invented(vec![elsewhere.clone(), read_of(&elsewhere, 5)]), 1);
+        assert_eq!(count(check, [elsewhere.clone(), read_of(&elsewhere, 5)]), 1);
         let future = write(1, 31..40, 5);
-        assert_eq!(invented(vec![future.clone(), read_of(&future, 5)]), 1);
+        assert_eq!(count(check, [future.clone(), read_of(&future, 5)]), 1);
         let refused = written(0).failed();
-        assert_eq!(invented(vec![refused.clone(), read_of(&refused, 5)]), 1);
+        assert_eq!(count(check, [refused.clone(), read_of(&refused, 5)]), 1);
     }
 
     #[test]
     fn a_damaged_value_is_a_violation() {
-        assert_eq!(invented(vec![hit(1, 20..30, 5).corrupt()]), 1);
+        assert_eq!(count(check, [hit(1, 20..30, 5).corrupt()]), 1);
     }
 
     #[test]
     fn stores_are_held_to_the_same() {
         let write = written(5).expiring(700);
-        let stored = |tag, expiry| {
+        let stored = |number, expiry: Option<u64>| {
             let value = content::encode(write.write_id(), 40);
             let mut evidence = evidence(vec![write.clone()]);
-            evidence.converged = snapshot(1, [Some(stamped(tag, expiry, Some(value))), None, None]);
+            evidence.converged =
+                snapshot(1, [Some(Entry::live(tag(number), 0, expiry.map(UnixMillis), value)), None, None]);
             check(&evidence).len()
         };
         assert_eq!((stored(5, Some(700)), stored(6, Some(700)), stored(5, Some(900))), (0, 1, 1));
@@ -251,7 +242,8 @@ mod tests {
     fn a_tombstone_keeps_the_expiry_of_its_value() {
         let tombstone = |expiry| {
             let mut evidence = evidence(vec![written(5).expiring(700)]);
-            evidence.converged = snapshot(1, [Some(stamped(5, Some(expiry), None)), None, None]);
+            evidence.converged =
+                snapshot(1, [Some(live_until(5, expiry).as_of(UnixMillis(expiry))), None, None]);
             check(&evidence).len()
         };
         assert_eq!((tombstone(700), tombstone(900)), (0, 1));

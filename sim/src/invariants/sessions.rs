@@ -42,23 +42,23 @@ mod tests {
     use super::*;
     use crate::invariants::testing::*;
 
-    fn broken(operations: Vec<Operation>) -> usize {
-        check(&evidence(operations)).len()
-    }
-
     #[test]
     fn a_session_reads_its_own_writes_and_never_back() {
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(2), hit(1, 2..3, 5).by(2).at_one()]), 0);
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(2), hit(1, 2..3, 4).by(2).at_one()]), 1);
-        assert_eq!(broken(vec![hit(1, 0..1, 5).by(2).at_one(), hit(1, 2..3, 4).by(2).at_one()]), 1);
-        assert_eq!(broken(vec![delete(1, 0..1, 5).by(2), miss_of(1, 2..3, 4).by(2).at_one()]), 1);
+        assert_eq!(count(check, [write(1, 0..1, 5).by(2), hit(1, 2..3, 5).by(2).at_one()]), 0);
+        assert_eq!(count(check, [write(1, 0..1, 5).by(2), hit(1, 2..3, 4).by(2).at_one()]), 1);
+        assert_eq!(count(check, [hit(1, 0..1, 5).by(2).at_one(), hit(1, 2..3, 4).by(2).at_one()]), 1);
+        assert_eq!(count(check, [delete(1, 0..1, 5).by(2), miss_of(1, 2..3, 4).by(2).at_one()]), 1);
     }
 
     #[test]
     fn other_clients_other_keys_and_misses_are_no_matter() {
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(2), hit(1, 2..3, 4).by(4).at_one()]), 0);
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(2), hit(2, 2..3, 4).by(2).at_one()]), 0);
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(2), miss(1, 2..3).by(2).at_one()]), 0);
-        assert_eq!(broken(vec![write(1, 0..1, 5).by(3), hit(1, 2..3, 4).by(3).at_one()]), 0, "carries none");
+        assert_eq!(count(check, [write(1, 0..1, 5).by(2), hit(1, 2..3, 4).by(4).at_one()]), 0);
+        assert_eq!(count(check, [write(1, 0..1, 5).by(2), hit(2, 2..3, 4).by(2).at_one()]), 0);
+        assert_eq!(count(check, [write(1, 0..1, 5).by(2), miss(1, 2..3).by(2).at_one()]), 0);
+        assert_eq!(
+            count(check, [write(1, 0..1, 5).by(3), hit(1, 2..3, 4).by(3).at_one()]),
+            0,
+            "carries none"
+        );
     }
 }

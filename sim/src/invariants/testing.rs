@@ -35,6 +35,11 @@ pub(crate) fn evidence(operations: Vec<Operation>) -> Evidence {
     }
 }
 
+/// How many violations an invariant finds in these calls.
+pub(crate) fn count(check: super::Invariant, operations: impl Into<Vec<Operation>>) -> usize {
+    check(&evidence(operations.into())).len()
+}
+
 /// Key 1 has these owners from these times on.
 pub(crate) fn tenures(owners: &[(u64, &[usize])]) -> Vec<Tenure> {
     let tenure = |(from, owners): &(u64, &[usize])| Tenure {
@@ -75,20 +80,6 @@ pub(crate) fn live_until(number: u64, expires_at: u64) -> Entry {
 
 pub(crate) fn dead(number: u64) -> Entry {
     Entry::tombstone(tag(number))
-}
-
-pub(crate) fn stamped(number: u64, expires_at: Option<u64>, value: Option<Value>) -> Entry {
-    let value_hash = value.as_ref().map_or(0, Value::hash);
-    let expires_at = expires_at.map(UnixMillis);
-    let version = Version {
-        tag: tag(number),
-        dead: value.is_none(),
-        touch: 0,
-        expires_at,
-        touched_at: None,
-        value_hash,
-    };
-    Entry::from_parts(version, value).unwrap()
 }
 
 const QUORUM: Consistency = Consistency::Quorum;

@@ -25,6 +25,8 @@ struct Judge<'a> {
     records: BTreeMap<u64, &'a Record>,
     /// By their end.
     looks: Vec<Look<'a>>,
+    /// The deletions and flushes.
+    losses: Vec<&'a Record>,
     evicts: bool,
 }
 
@@ -38,8 +40,9 @@ pub fn check_all(evidence: &Evidence, records: &[Record]) -> Vec<Violation> {
 fn check(records: &[Record], evicts: bool) -> Vec<Violation> {
     let mut looks: Vec<_> = records.iter().flat_map(looks).collect();
     looks.sort_by_key(|look| look.by.end);
+    let losses = records.iter().filter(|record| is_loss(record.call)).collect();
     let records = records.iter().map(|record| (record.number, record)).collect();
-    let judge = Judge { records, looks, evicts };
+    let judge = Judge { records, looks, losses, evicts };
     let objections = [
         judge.once(),
         judge.whole(),
@@ -56,8 +59,8 @@ type Objection = Option<Violation>;
 
 impl Judge<'_> {
     /// Objects to the answer of the call `by`, which contradicts the call with the number `other`.
-    fn object(&self, promise: &str, what: &str, other: Option<u64>, by: &Record) -> Objection {
-        let calls = other.and_then(|other| self.records.get(&other).copied()).into_iter().chain([by]);
+    fn object(&self, promise: &str, what: &str, other: u64, by: &Record) -> Objection {
+        let calls = self.records.get(&other).copied().filter(|it| *it != by).into_iter().chain([by]);
         let what = calls.fold(what.to_owned(), |text, call| format!("{text}\n  {}", call.line()));
         Some(Violation { at: Some(by.end.0), ..Violation::new(promise, what) })
     }
@@ -72,12 +75,7 @@ impl Judge<'_> {
                     .is_some_and(|it| it.answer != Err(false) && lists(it).contains(&look.list))
             };
             let number = look.elements.iter().find(|number| !is_due(number) || !seen.insert(**number))?;
-            self.object(
-                "once",
-                &format!("list {} has {number} once too often", look.list),
-                Some(*number),
-                look.by,
-            )
+            self.object("once", &format!("list {} has {number} once too often", look.list), *number, look.by)
         })
     }
 
@@ -112,7 +110,7 @@ impl Judge<'_> {
             };
             let torn =
                 look.elements.iter().filter_map(|number| self.records.get(number).copied()).find(is_torn)?;
-            self.object("whole", "an audit finds half of a transfer", Some(torn.number), look.by)
+            self.object("whole", "an audit finds half of a transfer", torn.number, look.by)
         })
     }
 
@@ -130,18 +128,13 @@ impl Judge<'_> {
             let has_gone =
                 |number: &&u64| gone.get(&(*list, **number)).is_some_and(|since| *since < by.start);
             if let Some(number) = elements.iter().find(has_gone).filter(|_| !may_return) {
-                return self.object(
-                    "no return",
-                    &format!("{number} is back in list {list}"),
-                    Some(*number),
-                    by,
-                );
+                return self.object("no return", &format!("{number} is back in list {list}"), *number, by);
             }
             let due = known.range((*list, 0)..(list + 1, 0)).filter(|(_, since)| **since < by.start);
             let due = due.filter(|(element, _)| !popped.contains(element));
             for (element @ (_, number), _) in due.filter(|((_, number), _)| !elements.contains(number)) {
                 if !self.may_have_lost(look, |call| [Call::Delete(*list), Call::Flush].contains(&call)) {
-                    return self.object("kept", &format!("list {list} has lost {number}"), Some(*number), by);
+                    return self.object("kept", &format!("list {list} has lost {number}"), *number, by);
                 }
                 gone.entry(*element).or_insert(by.end);
             }
@@ -170,7 +163,7 @@ impl Judge<'_> {
             self.object(
                 "first answer",
                 &format!("{number} stands elsewhere in list {}", look.list),
-                Some(*number),
+                *number,
                 look.by,
             )
         })
@@ -187,12 +180,12 @@ impl Judge<'_> {
                 !moved.contains(job) && !self.may_have_lost(look, |call| call == Call::Flush)
             };
             if let Some(first) = jobs.insert(number(job), take.number) {
-                return self.object("moved once", "a job is handed out twice", Some(first), take);
+                return self.object("moved once", "a job is handed out twice", first, take);
             }
             self.object(
                 "moved once",
                 "a job is not among the moved ones",
-                Some(take.number),
+                take.number,
                 later.find(|look| lacks(look))?.by,
             )
         })
@@ -203,7 +196,7 @@ impl Judge<'_> {
         self.pops().find_map(|(pop, job)| {
             let look =
                 self.looks.iter().find(|look| look.by.start > pop.end && look.elements.contains(&job))?;
-            self.object("delivered", "a delivered job is back", Some(pop.number), look.by)
+            self.object("delivered", "a delivered job is back", pop.number, look.by)
         })
     }
 
@@ -227,14 +220,15 @@ impl Judge<'_> {
         self.records.values().filter(|_| !self.evicts).find_map(|record| {
             let (Call::Balances, Ok(answer)) = (record.call, &record.answer) else { return None };
             let sum: i64 = items(items(answer).last()?).iter().map(balance).map(i64::from).sum();
-            (sum != 0)
-                .then(|| self.object("balanced", &format!("the balances add up to {sum}"), None, record))?
+            (sum != 0).then(|| {
+                self.object("balanced", &format!("the balances add up to {sum}"), record.number, record)
+            })?
         })
     }
 
     /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
     fn may_have_lost(&self, look: &Look<'_>, is_cause: impl Fn(Call) -> bool) -> bool {
-        self.evicts || self.records.values().any(|it| is_cause(it.call) && it.start <= look.by.end)
+        self.evicts || self.losses.iter().any(|it| is_cause(it.call) && it.start <= look.by.end)
     }
 }
 

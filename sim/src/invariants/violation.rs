@@ -1,6 +1,6 @@
 use crate::{
     content::KeyId,
-    history::{History, SimTime},
+    history::{History, Operation, SimTime},
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -51,6 +51,11 @@ impl Violation {
     pub fn on(invariant: &str, history: &History, key: KeyId, at: SimTime, what: impl Into<String>) -> Self {
         let timeline = history.timeline(key, at);
         Self { key: Some(key.to_string()), at: Some(at.0), timeline, ..Self::new(invariant, what) }
+    }
+
+    /// A violation by one call, of which `what` is said.
+    pub(super) fn at(invariant: &str, history: &History, call: &Operation, what: &str) -> Self {
+        Self::on(invariant, history, call.key, call.end, format!("{call} {what}"))
     }
 }
 

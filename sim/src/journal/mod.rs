@@ -1,54 +1,36 @@
 //! Where clients and the nemesis write down what they do, as it happens.
 
 mod story;
+mod watch;
 
 pub(crate) use story::Request;
+pub(crate) use watch::Watch;
 
 use crate::{
     evidence::{Evidence, Incident},
     fault::FaultKind,
-    history::{History, SimTime},
+    history::{History, NEVER, SimTime},
     judges::{Event, Fact},
     options::Options,
     steps::{Selection, gate::Gate},
     timeline::{Entry, Kind},
-    watch::Watch,
 };
 use madsim::{net::NetSim, time::TimeHandle};
 use parking_lot::{Mutex, MutexGuard};
 use shoal_membership::hooks::witnessed;
 use shoal_proto::types::UnixMillis;
 use std::{
-    fmt::{self, Display},
+    fmt::Display,
     mem,
     time::{Duration, SystemTime},
 };
 use story::Story;
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// A fault that goes on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OpenIncident {
-    pub(crate) kind: FaultKind,
-    pub(crate) nodes: Vec<usize>,
-    pub(crate) from: SimTime,
-}
-
-impl OpenIncident {
-    fn until(&self, to: SimTime) -> Incident {
-        Incident { kind: self.kind, nodes: self.nodes.clone(), from: self.from, to }
-    }
-}
-
-impl Display for OpenIncident {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.kind {
-            FaultKind::Loss | FaultKind::Latency | FaultKind::Spikes => write!(f, "packet {}", self.kind),
-            FaultKind::Halves => write!(f, "nodes {:?} are split off", self.nodes),
-            kind => write!(f, "{kind} of nodes {:?}", self.nodes),
-        }
-    }
-}
+/// Streams that were cut are tried again after as long as they were cut, but at least this often.
+const RETRY_MAX: Duration = Duration::from_secs(10);
+/// How long the packets take that the simulator chooses to delay.
+const SPIKE_MAX: Duration = Duration::from_secs(5);
 
 /// The record of one run. The hash over it covers times, how many packets there were up to each entry, and every
 /// message that a node was sent by another.
@@ -67,7 +49,6 @@ pub(crate) struct Journal {
 struct Facts {
     history: Vec<Fact>,
     incidents: Vec<Incident>,
-    open: Vec<OpenIncident>,
     trace: Xxh3Default,
 }
 
@@ -97,11 +78,6 @@ impl Journal {
         UnixMillis(u64::try_from(before.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// How long the run has lasted.
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.time.elapsed()
-    }
-
     /// Packets sent so far.
     pub(crate) fn messages(&self) -> u64 {
         self.net.stat().msg_count
@@ -124,34 +100,41 @@ impl Journal {
 
     /// Whether no fault goes on, nor the effects of one.
     pub(crate) fn is_calm(&self) -> bool {
-        let facts = self.lock();
-        facts.open.is_empty() && facts.incidents.iter().all(|it| it.to < self.now())
+        self.lock().incidents.iter().all(|it| it.to < self.now())
     }
 
-    /// A fault begins. It counts even if the run ends before it does.
-    pub(crate) fn begin_incident(&self, kind: FaultKind, nodes: Vec<usize>) -> OpenIncident {
-        let incident = OpenIncident { kind, nodes, from: self.now() };
-        self.begin_fault(&format!("{incident:?}"), &incident.to_string());
-        self.lock().open.push(incident.clone());
-        incident
+    /// A fault begins, and gets a number. It counts even if the run ends before it does.
+    pub(crate) fn begin_incident(&self, kind: FaultKind, nodes: &[usize]) -> usize {
+        let what = match kind {
+            _ if kind.is_weather() => format!("packet {kind}"),
+            FaultKind::Halves => format!("nodes {nodes:?} are split off"),
+            _ => format!("{kind} of nodes {nodes:?}"),
+        };
+        let number = self.lock().incidents.len();
+        self.begin_fault(&number.to_string(), &what);
+        self.lock().incidents.push(Incident { kind, nodes: nodes.to_vec(), from: self.now(), to: NEVER });
+        number
     }
 
-    /// The fault is undone. Its bar in the timeline ends here, while the judges still allow for its effects.
-    pub(crate) fn undo_incident(&self, incident: &OpenIncident) {
-        self.end_faults(&format!("{incident:?}"));
+    /// The fault is undone, and its bar in the timeline ends. The judges allow for its effects until the time that this returns, when
+    /// what it held back has arrived or has certainly been tried again.
+    pub(crate) fn undo_incident(&self, number: usize) -> SimTime {
+        self.end_faults(&number.to_string());
+        let Incident { kind, from, to, .. } = &mut self.lock().incidents[number];
+        let retry = Duration::from_micros(self.now().0 - from.0).min(RETRY_MAX);
+        *to = self.now().plus(if *kind == FaultKind::Spikes { SPIKE_MAX } else { retry });
+        *to
     }
 
-    /// Its effects are over at `to`.
-    pub(crate) fn end_incident(&self, incident: &OpenIncident, to: SimTime) {
-        self.lock().open.retain(|other| other != incident);
-        let incident = incident.until(to);
-        self.trace(&format!("{incident:?}"));
-        self.lock().incidents.push(incident);
+    /// Its effects are over at another time.
+    pub(crate) fn end_incident(&self, number: usize, to: SimTime) {
+        self.lock().incidents[number].to = to;
     }
 
     /// For how long the effects of past faults of this kind go on.
     pub(crate) fn aftermath(&self, kind: FaultKind) -> Duration {
-        let end = self.lock().incidents.iter().filter(|it| it.kind == kind).map(|it| it.to).max();
+        let end =
+            self.lock().incidents.iter().filter(|it| it.kind == kind && it.to != NEVER).map(|it| it.to).max();
         Duration::from_micros(end.unwrap_or_default().0.saturating_sub(self.now().0))
     }
 
@@ -173,7 +156,7 @@ impl Journal {
             operations: facts.history.iter().filter_map(|(_, event)| event.outline()).collect(),
         };
         let mut incidents = mem::take(&mut facts.incidents);
-        incidents.extend(facts.open.iter().map(|open| open.until(self.now())));
+        incidents.iter_mut().filter(|it| it.to == NEVER).for_each(|it| it.to = self.now());
         let ((changes, peaks, tenures), (at_heal, converged)) = (self.watch.close(), Default::default());
         Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged }
     }

@@ -62,6 +62,11 @@ impl Journal {
         self.record(Entry::new(Kind::Note, "log", self.now(), self.now(), text));
     }
 
+    /// Something that a client sees at this moment, without a call.
+    pub(crate) fn sighting(&self, row: &str, key: Option<String>, what: &str) -> Entry {
+        Entry { key, ..Entry::new(Kind::Read, row, self.now(), self.now(), what) }
+    }
+
     /// Begins a fault, which lasts until [`Journal::end_faults`] names its `subject`.
     pub(crate) fn begin_fault(&self, subject: &str, what: &str) {
         self.trace(&format!("fault: {what}"));

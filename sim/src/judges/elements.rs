@@ -67,9 +67,9 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
     let check_key = |calls: Vec<(&Entry, &Command)>| {
         let (mut expected, mut last) = (Expected::default(), SimTime(0));
         calls.into_iter().filter(|(_, it)| !it.is_weak).find_map(|(entry, command)| {
-            let blackouts = || run.times(|it| matches!(it, Event::Blackout(node) if *node == command.via));
+            let mut blackouts = events!(run, Event::Blackout(node) => *node == command.via);
             if command.answer == Answer::InDoubt
-                && blackouts().iter().any(|it| it.start < entry.from && entry.to < it.end)
+                && blackouts.any(|(it, is_here)| is_here && it.from < entry.from && entry.to < it.to)
             {
                 return None;
             }

@@ -3,10 +3,7 @@
 //! While the checks of a node say that all keys have a quorum, a request at QUORUM through it succeeds. Only the failure detector
 //! gets time, after a node has fallen silent. The stop of a node that has called itself safe to stop is no fault.
 
-use super::{
-    Event, Run,
-    elements::{Call, Command},
-};
+use super::{Event, Run, elements::Call};
 use crate::{
     invariants::{Violation, availability},
     timeline::{Entry, Fate},
@@ -24,9 +21,11 @@ const FLOOR: usize = 70;
 const SAMPLE: usize = 200;
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let silences = run.times(|it| matches!(it, Event::Silence));
-    let promised =
-        Vec::from_iter(calls(run).filter(|(_, it)| it.had_quorum == [true; 2] && it.call != Call::List));
+    let silences = Vec::from_iter(events!(run, Event::Silence(nodes) => nodes).map(|(it, _)| it.from..it.to));
+    let promised = Vec::from_iter(
+        events!(run, Event::Session(it) => it)
+            .filter(|(_, it)| it.had_quorum == [true; 2] && it.call != Call::List),
+    );
     let failed = Vec::from_iter(
         promised
             .iter()
@@ -51,20 +50,13 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
 
 /// If all members pause together, they close no connection. Another region and an older release count as having run.
 pub(super) fn check_standstills(run: &Run) -> Vec<Violation> {
-    let standstills = run.times(|it| matches!(it, Event::Standstill));
     let is_promised = run.plan.shape.regions.is_empty() && run.plan.options.old_nodes.is_empty();
-    let closed = calls(run).find(|(call, _)| {
+    let closed = events!(run, Event::Session(it) => it).find(|(call, _)| {
         is_promised
             && call.text.ends_with("end of file")
-            && standstills.iter().any(|it| call.from < it.end && it.end <= call.to)
+            && events!(run, Event::Standstill => ()).any(|(it, ())| call.from < it.to && it.to <= call.to)
     });
     Vec::from_iter(
         closed.map(|(call, _)| run.blame("nothing is dropped", "all nodes have paused together", call, None)),
     )
-}
-
-fn calls<'a>(run: &'a Run) -> impl Iterator<Item = (&'a Entry, &'a Command)> {
-    run.history
-        .iter()
-        .filter_map(|(entry, event)| if let Event::Session(it) = event { Some((entry, it)) } else { None })
 }

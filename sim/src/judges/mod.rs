@@ -1,12 +1,22 @@
 //! Pure: the one history of a run, and all judges. Each reads the whole history, whichever loads have made its calls.
 #![cfg_attr(not(madsim), expect(dead_code, reason = "only the simulator makes a history"))]
 
+/// The events of a run that fit a pattern: the entry of each, and what is made of it.
+macro_rules! events {
+    ($run:expr, $pattern:pat => $made:expr) => {
+        $run.history
+            .iter()
+            .filter_map(|(entry, it)| if let $pattern = it { Some((entry, $made)) } else { None })
+    };
+}
+
 pub(crate) mod elements;
 pub(crate) mod honesty;
 mod observers;
 pub(crate) mod progress;
 pub(crate) mod queues;
 pub(crate) mod regions;
+pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tracking;
@@ -21,10 +31,12 @@ use crate::{
     timeline::{Entry, Fate},
     transfers::Record,
 };
-use std::ops::Range;
+use shoal_proto::types::Output;
 
 /// Each judge with the number of its promises.
-const JUDGES: [(Judge, usize); 11] = [
+const JUDGES: &[(Judge, usize)] = &[
+    (|run| run.findings(), 1),
+    (service::check, 5),
     (versions::registers, invariants::COUNT),
     (versions::atomic, invariants::atomic::COUNT),
     (versions::transfers, invariants::transfers::COUNT),
@@ -52,9 +64,17 @@ pub(crate) enum Event {
     Load(leases::Event),
     Region(regions::Event),
     Tracking(tracking::Event),
+    /// The reply to an `INCR` in a healthy cluster, or to the `MGET` behind it in its pipeline.
+    OwnEdit(Option<Output>),
+    /// A read at ONE, and whether such reads have made its key popular before.
+    Popular(elements::Answer, bool),
+    /// A wait has been in vain, or a look into a node has found something wrong.
+    Finding(Violation),
+    /// The cluster has healed, and the last calls begin.
+    Audit,
     Episode(Episode),
-    /// A node has crashed or fallen silent, which the others take a while to notice.
-    Silence,
+    /// These nodes have crashed or fallen silent, which the others take a while to notice.
+    Silence(Vec<usize>),
     /// This node was frozen or without a network, for long enough to drop the requests that were sent to it meanwhile.
     Blackout(usize),
     /// All nodes were frozen together.
@@ -98,17 +118,12 @@ impl Run<'_> {
         (violations, JUDGES.iter().map(|(_, promises)| promises).sum())
     }
 
-    fn is_forfeited(&self, key: &str) -> bool {
-        (self.forfeited)(Some(key)).is_some()
+    pub(crate) fn findings(&self) -> Vec<Violation> {
+        events!(self, Event::Finding(it) => it.clone()).map(|(_, it)| it).collect()
     }
 
-    /// When the events of some kind went on.
-    fn times(&self, is_meant: impl Fn(&Event) -> bool) -> Vec<Range<SimTime>> {
-        self.history
-            .iter()
-            .filter(|(_, event)| is_meant(event))
-            .map(|(entry, _)| entry.from..entry.to)
-            .collect()
+    fn is_forfeited(&self, key: &str) -> bool {
+        (self.forfeited)(Some(key)).is_some()
     }
 
     /// Objects to the call `last`. Of the earlier calls on its key that have to do with `value`, it names the first and the last.

@@ -26,6 +26,11 @@ pub(crate) enum Event {
     Drained,
     /// A subscription has got a message from a connection.
     Heard(u64, u64),
+    /// In a healthy cluster, it has published a message to the subscribers of so many nodes.
+    Announced(usize),
+    /// There, it has pushed to the list on which another call waits to be `Woken`.
+    Rung,
+    Woken,
     Other,
 }
 
@@ -59,7 +64,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             Event::Heard(subscription, from) => {
                 verdict = subscriptions.entry(subscription).or_default().receive(from, entry.values[0])
             }
-            Event::Pending | Event::Other => {}
+            _ => {}
         }
         if let Err(Violation { invariant, what, .. }) = verdict {
             let number = what.split(|it: char| !it.is_ascii_digit()).find_map(|word| word.parse().ok());

@@ -50,7 +50,7 @@ pub(crate) enum Event {
 }
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let (mut promises, regions) = (Promises::default(), run.plan.shape.regions.len());
+    let mut promises = Promises { regions: run.plan.shape.regions.len(), ..Promises::default() };
     for (entry, event) in
         run.history.iter().filter(|(it, _)| (run.forfeited)(None).is_none_or(|since| it.to < since))
     {
@@ -63,7 +63,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
         };
         match event.clone() {
             Event::Wrote { region, key, call, number, tag } => {
-                promises.wrote(number, region, regions, (call, key), tag)
+                promises.wrote(number, region, (call, key), tag)
             }
             Event::Read { region, key, value, version } => {
                 promises.read(region, key, value.as_ref(), version)
@@ -71,13 +71,13 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             Event::Looked { region, key, held } => promises.looked(region, key, held.into_iter()),
             Event::Compared { key, copies, evicts } => promises.converged(&evicts, key, &copies),
             Event::Flushed(region, tag) => {
-                (0..KEYS).for_each(|key| promises.wrote(u64::MAX, region, regions, (Call::Delete, key), tag))
+                (0..KEYS).for_each(|key| promises.wrote(u64::MAX, region, (Call::Delete, key), tag))
             }
             Event::Filled => promises.writes += 1,
             Event::Wiped(region) => promises.wiped(region),
             Event::Purged => (promises.is_purged, promises.has_forgotten) = (true, true),
             Event::Counted(copies) => {
-                let needed = promises.writes * (regions as u64 - 1);
+                let needed = promises.writes * (promises.regions as u64 - 1);
                 if 10 * copies > 11 * needed {
                     promises.blame(
                         None,
@@ -120,6 +120,7 @@ struct KeyRecord {
 
 #[derive(Default)]
 struct Promises {
+    regions: usize,
     keys: [KeyRecord; KEYS],
     /// The tags of acknowledged values, by the number of their call.
     tags: BTreeMap<u64, Tag>,
@@ -137,14 +138,7 @@ impl Promises {
         self.broken.get_or_insert((tag, promise, what));
     }
 
-    fn wrote(
-        &mut self,
-        number: u64,
-        region: usize,
-        regions: usize,
-        (call, key): (Call, usize),
-        tag: Option<Tag>,
-    ) {
+    fn wrote(&mut self, number: u64, region: usize, (call, key): (Call, usize), tag: Option<Tag>) {
         self.writes += 1;
         let record = &mut self.keys[key];
         // A change of expiry is an edit if the value is one.
@@ -154,7 +148,7 @@ impl Promises {
         let Some(tag) = tag else { return record.is_uncertain = true };
         self.tags.insert(number, tag);
         record.writes.push(Write { tag, region, has_value: call != Call::Delete, may_be_lost: false });
-        for region in (0..regions).filter(|other| *other == region || call == Call::SetEverywhere) {
+        for region in (0..self.regions).filter(|other| *other == region || call == Call::SetEverywhere) {
             record.show(region, (tag, None));
         }
     }

@@ -75,7 +75,8 @@ fn a_write_that_was_given_up_in_a_blackout_never_runs() {
 
 #[test]
 fn a_request_may_fail_only_if_a_check_says_so_or_cannot_know_yet() {
-    let failed = |second, checks| broken(&[fact(1, 1, Event::Silence), call(second, Read, InDoubt, checks)]);
+    let failed =
+        |second, checks| broken(&[fact(1, 1, Event::Silence(vec![1])), call(second, Read, InDoubt, checks)]);
     assert_eq!(failed(7, |it| it.had_quorum = [true, true]), "honesty");
     assert_eq!(failed(6, |it| it.had_quorum = [true, true]), "");
     assert_eq!(failed(7, |it| it.had_quorum = [true, false]), "");

@@ -13,9 +13,7 @@ pub(crate) enum Event {
 }
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let events = Vec::from_iter(run.history.iter().filter_map(|(entry, event)| {
-        if let super::Event::Tracking(event) = event { Some((entry, *event)) } else { None }
-    }));
+    let events = Vec::from_iter(events!(run, super::Event::Tracking(event) => *event));
     let stale = events.iter().enumerate().find_map(|(place, (read, event))| {
         let Event::Cached(connection) = *event else { return None };
         let (deletion, _) =

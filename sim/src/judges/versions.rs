@@ -20,7 +20,7 @@ pub(super) fn registers(run: &Run) -> Vec<Violation> {
         Event::Register(operation) => Some(operation.clone()),
         other => other.flush(),
     });
-    let edited = run.edited_keys();
+    let edited = edited_keys(run);
     let mut evidence = run.view(calls, |key| !edited.contains(&key));
     if run.plan.has(Load::HotKeys) {
         // A hot copy may answer at ONE, so that level is no quorum even where keys have one owner.
@@ -66,7 +66,7 @@ pub(super) fn atomic(run: &Run) -> Vec<Violation> {
             }),
         }
     }));
-    let edited = run.edited_keys();
+    let edited = edited_keys(run);
     invariants::atomic::check_all(
         &run.view(calls.iter().map(Exchange::outline), |key| edited.contains(&key)),
         &calls,
@@ -116,13 +116,6 @@ impl Event {
 }
 
 impl Run<'_> {
-    fn edited_keys(&self) -> BTreeSet<KeyId> {
-        self.history
-            .iter()
-            .filter_map(|(_, it)| if let Event::Atomic(call) = it { Some(call.id.key) } else { None })
-            .collect()
-    }
-
     /// The evidence about some keys, without those that are forfeited.
     fn view(&self, calls: impl Iterator<Item = Operation>, is_meant: impl Fn(KeyId) -> bool) -> Evidence {
         let mut evidence = self.evidence.clone();
@@ -156,4 +149,8 @@ impl Run<'_> {
     pub(super) fn is_out_of_memory(&self, error: &str) -> bool {
         self.plan.spares(false) && (error.contains("OOM") || error.contains("memory is full"))
     }
+}
+
+fn edited_keys(run: &Run) -> BTreeSet<KeyId> {
+    events!(run, Event::Atomic(call) => call.id.key).map(|(_, key)| key).collect()
 }

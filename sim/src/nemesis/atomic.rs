@@ -2,14 +2,15 @@
 
 use super::{Nemesis, RECOVERY, gap};
 use crate::{
+    cluster::set_hook,
     content::KeyId,
     fault::{FaultKind, Quirk, Step},
     history::FIRST_SCRIPTED,
     plan::Load,
     scripts::atomic::{ACCEPTS, COMMITS, DECISIONS, FORWARDS, GUESSES, Move, PREPARES, VERDICTS},
-    workload,
+    workload::{atomic, transfers},
 };
-use futures::{FutureExt as _, future::join_all};
+use futures::future::join_all;
 use rand::RngExt;
 use shoal_membership::hooks;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const PLACES: [&str; 8] = [ACCEPTS, ACCEPTS, DECISIONS, FORWARDS, PREPARES, GUES
 impl Nemesis {
     /// Has owners lose single messages of rounds, beside all other faults. That leaves edits undecided and makes leaders compete.
     /// It happens once at the start, and again and again in runs with data cuts.
-    pub(super) async fn disturb_rounds(mut self) {
+    pub(super) async fn disturb_rounds(self) {
         const LANE: &str = "rounds";
         let mut rng = self.world.options.stream(LANE);
         while !self.is_done(LANE) {
@@ -38,45 +39,35 @@ impl Nemesis {
             if self.admits(LANE).await {
                 let world = self.world.clone();
                 let _beside_others = world.stage.read().await;
-                let incident = world.journal.begin_incident(FaultKind::DataCut, nodes.clone());
+                let incident = world.journal.begin_incident(FaultKind::DataCut, &nodes);
                 world.journal.note(&format!("{place} at nodes {nodes:?}, {percent} %"));
                 nodes.iter().for_each(|node| self.set(*node, place, Some(hooks::Quirk::Percent(percent))));
-                self.wait(lasts).await;
+                self.unless_stopped(sleep(lasts)).await;
                 nodes.iter().for_each(|node| self.set(*node, place, None));
-                world.journal.undo_incident(&incident);
+                world.journal.undo_incident(incident);
                 // A round waits for a lost message until its deadline.
                 let to = self.world.journal.now().plus(self.world.options.request_timeout);
-                world.journal.end_incident(&incident, to);
+                world.journal.end_incident(incident, to);
             }
             if !self.world.options.faults.contains(&FaultKind::DataCut) {
                 return;
             }
-            self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
+            self.unless_stopped(sleep(gap(&mut rng, self.world.options.fault_gap))).await;
         }
     }
 
     /// Makes the moves of a script.
     pub(super) async fn play(self, moves: Vec<Move>) {
-        let cluster = &self.world.cluster;
+        let (world, cluster) = (&self.world, &self.world.cluster);
         // Nodes agree on the leader once gossip tells each that all others live.
         sleep(self.world.options.gossip_interval * 8).await;
-        let owners = cluster.owners().remove(&KeyId(0)).unwrap_or_default();
+        let owners = cluster.owners_of(&KeyId(0).to_key());
         let mut calls = Vec::new();
         for (client, next) in (FIRST_SCRIPTED..).zip(moves) {
             match next {
-                Move::Begin(via, request) => calls.push(
-                    workload::atomic::begin(&self.world, client, owners[via], request).map(drop).boxed(),
-                ),
-                Move::CountAll(via) => {
-                    calls.push(
-                        workload::atomic::count_all(&self.world, client, owners[via]).map(drop).boxed(),
-                    );
-                }
-                Move::Call(via, call) => {
-                    calls.push(
-                        workload::transfers::begin(&self.world, client, owners[via], call).map(drop).boxed(),
-                    );
-                }
+                Move::Begin(via, request) => calls.push(atomic::begin(world, client, owners[via], request)),
+                Move::CountAll(via) => calls.push(atomic::count_all(world, client, owners[via])),
+                Move::Call(via, call) => calls.push(transfers::begin(world, client, owners[via], call)),
                 Move::AwaitLast => drop(join_all(calls.pop()).await),
                 Move::Wait(millis) => sleep(Duration::from_millis(millis)).await,
                 Move::Lose(owner, place) => self.set(owners[owner], place, Some(hooks::Quirk::Percent(100))),
@@ -101,10 +92,6 @@ impl Nemesis {
     }
 
     fn set(&self, node: usize, place: &'static str, how: Option<hooks::Quirk>) {
-        let name = self.world.cluster.id(node);
-        match how {
-            Some(how) => hooks::arm(place, name.as_str(), how),
-            None => hooks::disarm(place, name.as_str()),
-        }
+        set_hook(place, &self.world.cluster.id(node), how);
     }
 }

@@ -1,6 +1,6 @@
 //! Draws a cluster, loads and faults, each from a random stream of its own.
 
-use super::{Episode, Load, Names, Part, Plan, pick, why_senseless};
+use super::{AnyFault, Episode, Load, Names, Part, Plan, pick, why_senseless};
 use crate::{
     flash,
     options::{FLASH_MEMORY, Options},
@@ -42,7 +42,8 @@ impl Plan {
             }
         }
         plan.loads.extend(plan.has(Load::HotKeys).then_some(Load::Registers));
-        plan.options.faults = kinds.into_iter().filter(|kind| plan.admits(Part::Fault(*kind))).collect();
+        plan.options.faults =
+            kinds.into_iter().filter(|kind| plan.admits(Part::Fault(AnyFault::Steps(*kind)))).collect();
         plan.draw_episodes(pick(faults, &[0, 1, 1, 2]) * usize::from(has_episodes), Episode::ALL, faults);
         plan
     }
@@ -52,7 +53,9 @@ impl Plan {
     }
 
     pub(super) fn draw_episodes(&mut self, count: usize, among: &[Episode], rng: &mut StdRng) {
-        let among = Vec::from_iter(among.iter().copied().filter(|it| self.admits(Part::Episode(*it))));
+        let among = Vec::from_iter(
+            among.iter().copied().filter(|it| self.admits(Part::Fault(AnyFault::Episode(*it)))),
+        );
         self.episodes = (0..count).map(|_| pick(rng, &among)).collect();
     }
 
@@ -91,6 +94,7 @@ impl Plan {
             }
             _ => self.draw_small_memory(rng),
         }
+        self.shape.orders_by_slot = rng.random_ratio(1, 3);
     }
 
     pub(super) fn draw_small_memory(&mut self, rng: &mut StdRng) {

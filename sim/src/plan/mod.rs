@@ -8,7 +8,7 @@ mod parts;
 mod presets;
 mod senseless;
 
-pub(crate) use parts::{Episode, Load, Part, Trait};
+pub(crate) use parts::{AnyFault, Episode, Load, Part, Trait};
 pub(crate) use senseless::why_senseless;
 
 use crate::{
@@ -56,6 +56,8 @@ pub(crate) struct Shape {
     pub(crate) grace: Option<Duration>,
     pub(crate) accept_loss: bool,
     pub(crate) redelivers: bool,
+    /// `pipeline_order = "slot"`
+    pub(crate) orders_by_slot: bool,
     /// The first members have `--join`.
     pub(crate) founders_join: bool,
     /// So many of them start after the founding.
@@ -119,8 +121,8 @@ impl Plan {
         match part {
             Part::Cluster(it) => self.has_trait(it),
             Part::Load(load) => self.has(load),
-            Part::Fault(kind) => self.options.faults.contains(&kind),
-            Part::Episode(episode) => self.episodes.contains(&episode),
+            Part::Fault(AnyFault::Steps(kind)) => self.options.faults.contains(&kind),
+            Part::Fault(AnyFault::Episode(episode)) => self.episodes.contains(&episode),
         }
     }
 
@@ -147,6 +149,8 @@ impl Plan {
             Trait::SelfHealing => shape.grace.is_some(),
             Trait::AcceptLoss => shape.accept_loss,
             Trait::Redelivery => shape.redelivers,
+            Trait::OrderByConnection => !shape.orders_by_slot,
+            Trait::OrderBySlot => shape.orders_by_slot,
         }
     }
 

@@ -20,7 +20,8 @@ drawn! {
     /// What a cluster may have. `Plan::has_trait` defines each.
     Trait {
         NoSpareNode, SpareNodes, OneCopy, FiveCopies, Room, Eviction, VolatilePolicy, NoEviction, Flash, Gateways, OneRegion,
-        Regions, ThinLinks, TwoReleases, SkewedClocks, Defaults, ShortTimeouts, SelfHealing, AcceptLoss, Redelivery
+        Regions, ThinLinks, TwoReleases, SkewedClocks, Defaults, ShortTimeouts, SelfHealing, AcceptLoss, Redelivery,
+        OrderByConnection, OrderBySlot
     }
 }
 
@@ -61,19 +62,26 @@ drawn! {
     }
 }
 
+/// The faults of all runs. Those of fixed steps have their own type, because users' tests name them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AnyFault {
+    Steps(FaultKind),
+    Episode(Episode),
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Cluster(Trait),
     Load(Load),
-    Fault(FaultKind),
-    Episode(Episode),
+    Fault(AnyFault),
 }
 
 impl Part {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let traits = Trait::ALL.iter().copied().map(Self::Cluster);
-        let faults = Episode::ALL.iter().copied().map(Self::Episode).chain(FaultKind::ALL.map(Self::Fault));
-        traits.chain(Load::ALL.iter().copied().map(Self::Load)).chain(faults)
+        let faults =
+            Episode::ALL.iter().copied().map(AnyFault::Episode).chain(FaultKind::ALL.map(AnyFault::Steps));
+        traits.chain(Load::ALL.iter().copied().map(Self::Load)).chain(faults.map(Self::Fault))
     }
 }
 
@@ -82,8 +90,8 @@ impl fmt::Display for Part {
         let name = match self {
             Self::Cluster(it) => format!("{it:?}"),
             Self::Load(it) => format!("{it:?}"),
-            Self::Fault(it) => it.to_string(),
-            Self::Episode(it) => format!("{it:?}"),
+            Self::Fault(AnyFault::Steps(it)) => it.to_string(),
+            Self::Fault(AnyFault::Episode(it)) => format!("{it:?}"),
         };
         let spaced = name.chars().flat_map(|it| it.is_uppercase().then_some(' ').into_iter().chain([it]));
         f.write_str(String::from_iter(spaced).to_lowercase().trim_start())

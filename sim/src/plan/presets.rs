@@ -12,7 +12,7 @@ use crate::{
     options::{FLASH_MEMORY, Options},
     regions::{self, Region},
     scenario::Scenario,
-    scripts::{self, Script, atomic::Move, calm, leases},
+    scripts::{self, Play, Script, atomic::Move, calm, leases},
     skew::Skew,
 };
 use rand::{RngExt as _, rngs::StdRng};
@@ -52,18 +52,14 @@ impl Plan {
 
     pub(crate) fn of_script(script: &Script, seed: u64) -> Self {
         let plan = Self::of_scenario(script.scenario(seed));
-        if let Some((_, episode)) =
-            scripts::situations::EPISODES.iter().find(|(it, _)| it.name == script.name)
-        {
-            Self::of_episode(*episode, plan.options)
-        } else if let Some(regions) = scripts::regions::plan(script) {
-            Self::of_regions(regions, plan.options)
-        } else if let Some(moves) = leases::moves(script, &plan.options) {
-            plan.with_loaders(moves)
-        } else if let Some(moves) = scripts::atomic::moves(script) {
-            plan.with_moves(moves)
-        } else {
-            plan
+        match script.play {
+            Play::Steps(_) => plan,
+            Play::Moves(moves) => plan.with_moves(moves().concat()),
+            Play::Loads(moves) => plan.clone().with_loaders(moves(&mut plan.options.stream("loads"))),
+            Play::Regions(_) => {
+                Self::of_regions(scripts::regions::plan(script).expect("it has regions"), plan.options)
+            }
+            Play::Episode(episode) => Self::of_episode(episode, plan.options),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Scripts that provoke the deliberate bugs and the rare situations of flash. A node's memory holds about a dozen large values.
 
 use super::{
-    REBUILD, Script, answered, begin, calm, large, meanwhile, ms, read, restart_empty, unheard_by, write,
+    REBUILD, Script, answered, begin, calm, large, meanwhile, ms, read, restart_empty, script, unheard_by,
+    write,
 };
 use crate::{
     content::KeyId,
@@ -16,33 +17,20 @@ const KEY: KeyId = KeyId(0);
 const FLOOD: u16 = 18;
 
 pub(super) const SCRIPTS: &[Script] = &[
+    // Flash supplies only the bytes of the version that memory holds, and what it loses is an eviction.
     // The disk of node 0 loses the newer value, and keeps the record of another key there. Node 2 has missed the write.
-    Script {
-        name: "write-lost-on-flash",
-        catches: &["flash_trusts_any_record", "flash_drops_without_record"],
-        cluster: |options| with(Disk::Forgetful, options),
-        steps: || {
+    script("write-lost-on-flash", &["flash_trusts_any_record", "flash_drops_without_record"])
+        .on(|options| with(Disk::Forgetful, options))
+        .steps(|| {
             let newer = [large(KEY, write(0)), flood(0, 3)].concat();
-            vec![
-                flood(0, 0),
-                flood(0, 1),
-                flood(0, 2),
-                large(KEY, write(0)),
-                unheard_by(&[2], newer),
-                unheard_by(&[1], read(0)),
-            ]
-        },
-    },
+            let lap = (0..3).flat_map(|number| flood(0, number)).collect();
+            vec![lap, large(KEY, write(0)), unheard_by(&[2], newer), unheard_by(&[1], read(0))]
+        }),
     // A newer value reaches flash while the older one is being read from there, for a coordinator that has neither.
-    Script {
-        name: "overwritten-during-a-load",
-        catches: &["load_by_key"],
-        cluster: |options| Options {
-            request_timeout: Duration::from_secs(3),
-            read_patience: Duration::from_secs(1),
-            ..with(Disk::Slow, options)
-        },
-        steps: || {
+    script("overwritten-during-a-load", &["load_by_key"])
+        .on(|options| Options { read_patience: Duration::from_secs(1), ..with(Disk::Slow, options) })
+        .timeout(3_000)
+        .steps(|| {
             let newer = [large(KEY, write(1)), flood(1, 1)].concat();
             vec![
                 unheard_by(&[0], large(KEY, write(1))),
@@ -52,13 +40,11 @@ pub(super) const SCRIPTS: &[Script] = &[
                 unheard_by(&[0], newer),
                 answered(0),
             ]
-        },
-    },
-    Script {
-        name: "flash-across-restarts",
-        catches: &["answer_without_flash", "snapshot_without_stubs"],
-        cluster: |options| with(Disk::Sound, options),
-        steps: || {
+        }),
+    // A value on flash counts as held: by reads, rounds, rebuilds and snapshots.
+    script("flash-across-restarts", &["answer_without_flash", "snapshot_without_stubs"])
+        .on(with_sound_disks)
+        .steps(|| {
             let restart = [Step::Stop, Step::Start].map(|step| (0..3).map(step).collect::<Vec<_>>()).concat();
             vec![
                 large(KEY, write(0)),
@@ -69,24 +55,15 @@ pub(super) const SCRIPTS: &[Script] = &[
                 (0..3).flat_map(restart_empty).collect(),
                 read(1),
             ]
-        },
-    },
+        }),
     // The disk of node 0 takes no writes, so that node evicts what it has sent there.
-    Script {
-        name: "flash-without-space",
-        catches: &[],
-        cluster: |options| with(Disk::Sound, options),
-        steps: || {
-            let refused = meanwhile(&[0], Quirk::SlowDisk, [flood(0, 0), flood(0, 1), ms(200)].concat());
-            vec![large(KEY, write(0)), refused, read(0)]
-        },
-    },
-    Script {
-        name: "reads-from-flash",
-        catches: &[],
-        cluster: |options| with(Disk::Sound, options),
-        steps: || vec![large(KEY, write(0)), flood(0, 0), flood(0, 1), ms(200), read(0), read(0), read(0)],
-    },
+    script("flash-without-space", &[]).on(with_sound_disks).steps(|| {
+        let refused = meanwhile(&[0], Quirk::SlowDisk, [flood(0, 0), flood(0, 1), ms(200)].concat());
+        vec![large(KEY, write(0)), refused, read(0)]
+    }),
+    script("reads-from-flash", &[])
+        .on(with_sound_disks)
+        .steps(|| vec![large(KEY, write(0)), flood(0, 0), flood(0, 1), ms(200), read(0), read(0), read(0)]),
 ];
 
 /// With one vnode, an owner has the same role for all keys, so a flood displaces each of them.
@@ -97,4 +74,8 @@ fn with(disk: Disk, options: Options) -> Options {
 /// Writes the `number`th set of other keys through a node.
 fn flood(via: usize, number: u16) -> Vec<Step> {
     (1..=FLOOD).flat_map(|key| large(KeyId(number * FLOOD + key), write(via))).collect()
+}
+
+fn with_sound_disks(options: Options) -> Options {
+    with(Disk::Sound, options)
 }

@@ -1,6 +1,6 @@
 //! Scripts that provoke the deliberate bugs of copies. The key is hot, and node 3 does not own it once it has left.
 
-use super::{REBUILD, Script, at, begin, calm, each_call, ms, prompt, read, slow, with_a_gateway, write};
+use super::{REBUILD, Script, at, begin, by, calm, ms, prompt, read, script, slow, with_a_gateway, write};
 use crate::{fault::Step, features::Workload, options::Options};
 use shoal_proto::types::Consistency;
 use std::time::Duration;
@@ -11,35 +11,32 @@ const B: u16 = 13;
 const NEAR: u16 = 9;
 
 pub(super) const SCRIPTS: &[Script] = &[
-    Script {
-        name: "hot-copy",
-        catches: &[
+    // Copies answer only at ONE, and end in time.
+    script(
+        "hot-copy",
+        &[
             "copy_at_quorum",
             "copy_renews_itself",
             "copy_outlives_all",
             "ages_add_up",
             "keep_overtaken_result",
         ],
-        cluster: |options| hot(with_a_gateway(options)),
-        steps: || {
-            let scenes = [
-                vec![vec![Step::Leave(3)], ms(1_000), write(0), read(3)],
-                vec![glance(A, 3), write(0), read(3)],
-                vec![glance(A, 3), glance(B, 3)],
-                vec![glance(A, 3), at(Consistency::All, write(0)), glance(A, 3)],
-                // B takes over a copy near the end of its life.
-                vec![glance(A, 3), write(0), ms(50), glance(B, 3), ms(70), glance(B, 3)],
-                (0..3).flat_map(overtaken_fetch).collect(),
-                vec![vec![Step::Join(3)]],
-            ];
-            scenes.join(&ms(150))
-        },
-    },
-    Script {
-        name: "near-cache",
-        catches: &["keep_in_silence", "keep_after_break"],
-        cluster: |options| hot(calm(options)),
-        steps: || {
+    )
+    .on(|options| hot(with_a_gateway(options)))
+    .steps(|| {
+        let scenes = [
+            vec![ms(1_000), write(0), read(3)],
+            vec![glance(A, 3), write(0), read(3)],
+            vec![glance(A, 3), glance(B, 3)],
+            vec![glance(A, 3), at(Consistency::All, write(0)), glance(A, 3)],
+            // B takes over a copy near the end of its life.
+            vec![glance(A, 3), write(0), ms(50), glance(B, 3), ms(70), glance(B, 3)],
+            (0..3).flat_map(overtaken_fetch).collect(),
+        ];
+        scenes.join(&ms(150))
+    }),
+    script("near-cache", &["keep_in_silence", "keep_after_break"]).on(|options| hot(calm(options))).steps(
+        || {
             let change = |fault: &[Step], wait| {
                 [glance(NEAR, 1), fault.to_vec(), write(0), ms(wait), glance(NEAR, 1)].concat()
             };
@@ -53,13 +50,12 @@ pub(super) const SCRIPTS: &[Script] = &[
                 vec![Step::Start(1), Step::AwaitReady(REBUILD)],
             ]
         },
-    },
+    ),
     // An owner's memory is a copy too, once it has been away. Its co-owners are slow, so that it takes a while to catch up.
-    Script {
-        name: "return-from-a-snapshot",
-        catches: &["serve_while_behind", "ready_before_caught_up"],
-        cluster: |options| Options { request_timeout: Duration::from_secs(3), ..hot(calm(options)) },
-        steps: || {
+    script("return-from-a-snapshot", &["serve_while_behind", "ready_before_caught_up"])
+        .on(|options| hot(calm(options)))
+        .timeout(3_000)
+        .steps(|| {
             vec![
                 at(Consistency::All, write(0)),
                 vec![Step::Stop(2)],
@@ -68,8 +64,7 @@ pub(super) const SCRIPTS: &[Script] = &[
                 (0..10).flat_map(|_| [glance(A, 2), ms(50)].concat()).collect(),
                 [prompt(0), prompt(1), vec![Step::AwaitReady(REBUILD)]].concat(),
             ]
-        },
-    },
+        }),
 ];
 
 fn hot(options: Options) -> Options {
@@ -79,7 +74,7 @@ fn hot(options: Options) -> Options {
 
 /// A read at ONE.
 fn glance(client: u16, via: usize) -> Vec<Step> {
-    each_call(at(Consistency::One, read(via)), |_, via, call| Step::Call { client, via, call })
+    by(client, at(Consistency::One, read(via)))
 }
 
 /// If node 3 fetches from this owner, the answer arrives after a later write through node 3.

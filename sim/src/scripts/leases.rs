@@ -1,6 +1,6 @@
 //! Scripts in which clients load rows from a source that changes. They name nodes by their place among the owners of row 0.
 
-use super::{Script, script};
+use super::{Play::Loads, Script, script};
 use crate::{
     fault::{How, Quirk, Step},
     options::Options,
@@ -34,49 +34,33 @@ pub enum Move {
 
 use Move::{Abandon, Apply, Await, Bound, Change, Load, Wait};
 
-type Moves = fn(&mut StdRng) -> Vec<Move>;
-
-pub(super) const SCRIPTS: &[(Script, Moves)] = &[
+pub(super) const SCRIPTS: &[Script] = &[
+    // One caller loads, and its value loses to every change since the grant.
     // The load outlasts a lease, and the time for which owners take its tag.
-    (script("stampede", &["lease_everyone"]), |_| {
+    script("stampede", &["lease_everyone"]).playing(Loads(|_| {
         let crowd = (0..6).map(|process| Load(process % 3, 0, 7_000));
         [Abandon(B, 0)].into_iter().chain(crowd).collect()
-    }),
-    (script("cold-source", &["unbounded_loads"]), |_| {
+    })),
+    script("cold-source", &["unbounded_loads"]).playing(Loads(|_| {
         [Bound(1)].into_iter().chain((0..9).map(|row| Load(usize::from(row) % 3, row, 200))).collect()
-    }),
-    (script("deletion-that-the-grantor-missed", &["tag_after_load"]), |_| {
-        vec![
-            Apply(A, leap),
-            Load(A, 0, 300),
-            Wait(100),
-            Apply(A, deaf),
-            Change(B, 0),
-            Apply(A, hearing),
-            Await,
-            Load(B, 0, 0),
-        ]
-    }),
+    })),
+    script("deletion-that-the-grantor-missed", &["tag_after_load"])
+        .playing(Loads(|_| [vec![Apply(A, leap)], deletion_during_load(300)].concat())),
     // Only anti-entropy tells A of the deletion, and owners drop its tombstone before the load ends.
-    (script("deletion-during-a-slow-load", &["renew_broken_lease", "deaf_to_deletions"]), |_| {
-        vec![
-            Load(A, 0, 9_000),
-            Wait(100),
-            Apply(A, deaf),
-            Change(B, 0),
-            Apply(A, hearing),
-            Await,
-            Load(B, 0, 0),
-        ]
-    }),
-    (script("loads-under-faults", &[]), |rng| (0..3).flat_map(|_| under_a_fault(rng)).collect()),
+    script("deletion-during-a-slow-load", &["renew_broken_lease", "deaf_to_deletions"])
+        .playing(Loads(|_| deletion_during_load(9_000))),
+    script("loads-under-faults", &[]).playing(Loads(|rng| (0..3).flat_map(|_| under_a_fault(rng)).collect())),
 ];
 
 /// The moves of `script` in the run with these options, if it is one of these.
 #[must_use]
 pub fn moves(script: &Script, options: &Options) -> Option<Vec<Move>> {
-    let (_, moves) = SCRIPTS.iter().find(|(other, _)| other.name == script.name)?;
+    let Loads(moves) = script.play else { return None };
     Some(moves(&mut options.stream("loads")))
+}
+
+fn deletion_during_load(millis: u64) -> Vec<Move> {
+    vec![Load(A, 0, millis), Wait(100), Apply(A, deaf), Change(B, 0), Apply(A, hearing), Await, Load(B, 0, 0)]
 }
 
 fn under_a_fault(rng: &mut StdRng) -> Vec<Move> {

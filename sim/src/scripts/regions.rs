@@ -1,6 +1,6 @@
 //! Runs of two regions that provoke deliberate bugs. Only `US` is small.
 
-use super::{Script, script};
+use super::{Play::Regions, Script, script};
 use crate::regions::{
     Call, Look, Plan, Region, SETTLED_MS,
     Step::{self, *},
@@ -18,64 +18,39 @@ const COPIED: (usize, Step) = (EU, Wait(100));
 const SETTLED: (usize, Step) = (EU, Wait(SETTLED_MS + 2_000));
 const CUT: (usize, Step) = (US, Cut);
 
-pub(super) const SCRIPTS: &[(Script, &[(usize, Step)])] = &[
-    (
-        script("region-copies", &["forward_copies", "copy_with_new_tag"]),
-        &[(EU, SET), COPIED, (US, GET), (US, SET), COPIED],
-    ),
-    (
-        script("region-misses-a-deletion", &["release_tombstones_early", "receive_without_fetching"]),
-        &[(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED],
-    ),
-    (
-        script("region-misses-an-evicted-write", &["release_eviction_records_early"]),
-        &[(US, SET), COPIED, CUT, (US, SET), (US, Flood), SETTLED],
-    ),
-    (
-        script("region-misses-a-flush", &["flush_one_region", "each_quorum_at_home"]),
-        &[(EU, SET), COPIED, CUT, (EU, Step::Call(Call::SetEverywhere, 0)), (US, GET), (EU, Flush), SETTLED],
-    ),
-    (
-        script("region-edits-a-deleted-value", &["edit_above_unreceived"]),
-        &[(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED, (US, APPEND)],
-    ),
-    // One of the three nodes leads the key, and two calls in a row have two coordinators.
-    (
-        script("region-repeats-a-read", &["repeated_read_edits"]),
-        &[
-            (EU, APPEND),
-            COPIED,
-            CUT,
-            (EU, APPEND),
-            (US, Stall(0)),
-            (US, LOOK),
-            (US, LOOK),
-            (US, Start),
-            (US, Stall(1)),
-            (US, LOOK),
-            (US, LOOK),
-            (US, Start),
-            (US, Stall(2)),
-            (US, LOOK),
-            (US, LOOK),
-            (US, Start),
-        ],
-    ),
-    (
-        script("region-reads-an-expired-value", &["expiry_makes_an_edit"]),
-        &[
+pub(super) const SCRIPTS: &[Script] = &[
+    // Every change reaches every region, once and unchanged.
+    script("region-copies", &["forward_copies", "copy_with_new_tag"])
+        .playing(Regions(|| vec![(EU, SET), COPIED, (US, GET), (US, SET), COPIED])),
+    script("region-misses-a-deletion", &["release_tombstones_early", "receive_without_fetching"])
+        .playing(Regions(|| vec![(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED])),
+    script("region-misses-an-evicted-write", &["release_eviction_records_early"])
+        .playing(Regions(|| vec![(US, SET), COPIED, CUT, (US, SET), (US, Flood), SETTLED])),
+    script("region-misses-a-flush", &["flush_one_region", "each_quorum_at_home"]).playing(Regions(|| {
+        vec![
             (EU, SET),
-            (EU, Step::Call(Call::Expire(1_000), 0)),
             COPIED,
             CUT,
-            (EU, Step::Call(Call::Expire(60_000), 0)),
-            (EU, Wait(1_000)),
-            (US, LOOK),
-        ],
-    ),
-    (
-        script("region-gets-a-late-copy", &["late_copy_revives"]),
-        &[
+            (EU, Step::Call(Call::SetEverywhere, 0)),
+            (US, GET),
+            (EU, Flush),
+            SETTLED,
+        ]
+    })),
+    // No region goes back behind what it has shown.
+    script("region-edits-a-deleted-value", &["edit_above_unreceived"])
+        .playing(Regions(|| vec![(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED, (US, APPEND)])),
+    // A read makes no version. One of the three nodes leads the key, and two calls in a row have two coordinators.
+    script("region-repeats-a-read", &["repeated_read_edits"]).playing(Regions(|| {
+        let looks = (0..3).flat_map(|node| [Stall(node), LOOK, LOOK, Start]).map(|step| (US, step));
+        [(EU, APPEND), COPIED, CUT, (EU, APPEND)].into_iter().chain(looks).collect()
+    })),
+    script("region-reads-an-expired-value", &["expiry_makes_an_edit"]).playing(Regions(|| {
+        let expire = |millis| (EU, Step::Call(Call::Expire(millis), 0));
+        vec![(EU, SET), expire(1_000), COPIED, CUT, expire(60_000), (EU, Wait(1_000)), (US, LOOK)]
+    })),
+    script("region-gets-a-late-copy", &["late_copy_revives"]).playing(Regions(|| {
+        vec![
             (US, DelayCopies(11_000)),
             (EU, SET),
             COPIED,
@@ -84,34 +59,33 @@ pub(super) const SCRIPTS: &[(Script, &[(usize, Step)])] = &[
             SETTLED,
             SETTLED,
             (US, GET),
-        ],
-    ),
+        ]
+    })),
     // The slow answers let `US` fetch the deleted value before `EU` has learned of the gap.
-    (
-        script("region-leaves-a-gap", &["unguarded_comparison", "ignore_gap", "keep_tombstones_for_ever"]),
-        &[
-            CUT,
-            (EU, SET),
-            COPIED,
-            (US, DELETE),
-            SETTLED,
-            (US, Purge),
-            (US, Mend),
-            (US, DelayAnswers(3_000)),
-            SETTLED,
-            (US, GET),
-        ],
-    ),
-    (script("region-evicts", &["export_evictions"]), &[(EU, SET), COPIED, CUT, (US, Flood), SETTLED]),
+    script("region-leaves-a-gap", &["unguarded_comparison", "ignore_gap", "keep_tombstones_for_ever"])
+        .playing(Regions(|| {
+            vec![
+                CUT,
+                (EU, SET),
+                COPIED,
+                (US, DELETE),
+                SETTLED,
+                (US, Purge),
+                (US, Mend),
+                (US, DelayAnswers(3_000)),
+                SETTLED,
+                (US, GET),
+            ]
+        })),
+    // Each region keeps to its own memory.
+    script("region-evicts", &["export_evictions"])
+        .playing(Regions(|| vec![(EU, SET), COPIED, CUT, (US, Flood), SETTLED])),
 ];
 
 /// The run of `script`, if it is one of these.
 #[must_use]
 pub fn plan(script: &Script) -> Option<Plan> {
-    let (_, steps) = SCRIPTS.iter().find(|(other, _)| other.name == script.name)?;
-    Some(Plan {
-        regions: vec![Region::default(), Region { is_small: true, ahead_ms: 0 }],
-        nodes: 3,
-        steps: steps.to_vec(),
-    })
+    let Regions(steps) = script.play else { return None };
+    let regions = vec![Region::default(), Region { is_small: true, ahead_ms: 0 }];
+    Some(Plan { regions, nodes: 3, steps: steps() })
 }

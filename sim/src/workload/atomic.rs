@@ -1,10 +1,10 @@
 //! What clients do in a run with atomic operations.
 
 use super::{
-    World, actor,
+    World,
     client::{Client, WANDER_PERCENT},
     machine,
-    resp::{Endpoint, Failure, Timeout},
+    resp::{Failure, Timeout},
 };
 use crate::{
     atomic::{
@@ -23,17 +23,17 @@ use shoal_proto::types::Consistency;
 use std::sync::Arc;
 
 /// Has a new client make one request on the first key.
-pub(crate) fn begin(world: &Arc<World>, client: u16, via: usize, request: Request) -> JoinHandle<Operation> {
+pub(crate) fn begin(world: &Arc<World>, client: u16, via: usize, request: Request) -> JoinHandle<()> {
     let (mut caller, id) =
         (Client::new(client, world.clone()), WriteId { client, sequence: 1, key: KeyId(0) });
-    machine(client).spawn(async move { caller.exchange(via, id, request, Consistency::Quorum, 0).await })
+    machine(client).spawn(async move { _ = caller.exchange(via, id, request, Consistency::Quorum, 0).await })
 }
 
 /// Has a new client increment many counters in one pipeline, and the first key last.
-pub(crate) fn count_all(world: &Arc<World>, client: u16, via: usize) -> JoinHandle<bool> {
+pub(crate) fn count_all(world: &Arc<World>, client: u16, via: usize) -> JoinHandle<()> {
     let pipeline = Pipeline::counting(pipeline::counters(&world.options).chain([KeyId(0)]), client, 0);
     let mut caller = Client::new(client, world.clone());
-    machine(client).spawn(async move { caller.send_pipeline(via, pipeline).await })
+    machine(client).spawn(async move { _ = caller.send_pipeline(via, pipeline).await })
 }
 
 impl Client {
@@ -56,9 +56,9 @@ impl Client {
         let start = self.world.journal.now();
         let (via, reply) = match (request, connected, &self.session) {
             (Request::Typed(collection, command), ..) => {
-                let endpoint = Endpoint::with(self.world.cluster.resp_address(node), format!("CL {level}"));
-                let lines = [collection.line(id.key, command)];
-                let output = self.redis.call(endpoint, &lines, self.world.options.request_timeout).await;
+                let (setup, lines) = (format!("CL {level}"), [collection.line(id.key, command)]);
+                let output =
+                    self.redis.call((node, &setup), &lines, self.world.options.request_timeout).await;
                 (Some(node), output.map_or_else(|it| failed(request, it), |it| collection.reply(command, it)))
             }
             (_, Ok(()), Some(session)) => {
@@ -82,10 +82,7 @@ impl Client {
     /// Sends pipelines until the calls of the run are used up. Each counts as one call.
     pub(super) async fn send_pipelines(&mut self) {
         let mut contact = None;
-        for turn in 0.. {
-            if !self.world.take_call(&actor(self.number)) {
-                return;
-            }
+        for turn in self.turns() {
             let Some((node, time)) = self.begin_turn(turn, contact).await else { continue };
             let World { options, hearsay, .. } = &*self.world;
             let pipeline = Pipeline::draw(options, &hearsay.lock(), self.sequence, time, &mut self.rng);
@@ -97,14 +94,12 @@ impl Client {
 
     /// Writes down each command. Returns whether all are answered.
     async fn send_pipeline(&mut self, node: usize, Pipeline { level, commands }: Pipeline) -> bool {
-        let World { options, cluster, journal, .. } = &*self.world;
+        let World { options, journal, .. } = &*self.world;
         self.sequence += commands.len() as u32;
-        let endpoint = match level {
-            Some(level) => Endpoint::with(cluster.resp_address(node), format!("CL {level}")),
-            None => Endpoint::new(cluster.resp_address(node)),
-        };
+        let setup = level.map(|level| format!("CL {level}")).unwrap_or_default();
         let (lines, start): (Vec<_>, _) = (commands.iter().map(Command::line).collect(), journal.now());
-        let outputs = self.redis.pipeline(endpoint, &lines, Timeout::Total(options.request_timeout)).await;
+        let outputs =
+            self.redis.pipeline((node, &setup), &lines, Timeout::Total(options.request_timeout)).await;
         let (via, end, is_answered) = (Some(node), journal.now(), outputs.iter().all(Result::is_ok));
         for (command, output) in commands.iter().zip(outputs) {
             let Command { id, request, level, .. } = *command;

@@ -5,9 +5,7 @@ use crate::{
     atomic::pipeline,
     calls::{self, SMALL_BYTES},
     content::{KeyId, WriteId},
-    history::{
-        Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, SimTime, has_near_cache, keeps_session,
-    },
+    history::{Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, has_near_cache, keeps_session},
     judges::Event,
     options::{Access, Options},
     plan::{Load, REGISTERS_BESIDE},
@@ -15,7 +13,6 @@ use crate::{
     session::{self, Session},
     timeline::Entry,
 };
-use futures::future::join_all;
 use madsim::{runtime::NodeHandle, task::JoinHandle};
 use rand::{
     RngExt,
@@ -42,15 +39,9 @@ pub(crate) fn press(world: &Arc<World>, via: usize, key: KeyId, action: Action) 
     let number = FIRST_PRESSING + pressed.len() as u16;
     let mut client = Client::new(number, world.clone());
     let call = async move {
-        client.perform(via, key, action, Consistency::Quorum, SMALL_BYTES).await;
+        client.perform(via, small(key, action, Consistency::Quorum)).await;
     };
     pressed.push(machine(number).spawn(call));
-}
-
-/// Waits for all calls that faults made.
-pub(crate) async fn pressed(world: &Arc<World>) {
-    let calls = std::mem::take(&mut world.state.lock().pressed);
-    join_all(calls).await;
 }
 
 /// The clients of a script, each on a machine of its own.
@@ -74,8 +65,7 @@ impl Callers {
         };
         let caller = self.0.lock().entry(client).or_insert_with(new).clone();
         let mut client = caller.client.clone().lock_owned().await;
-        let Call { key, action, level, bytes } = call;
-        caller.machine.spawn(async move { client.perform(via, key, action, level, bytes).await });
+        caller.machine.spawn(async move { client.perform(via, call).await });
     }
 
     /// Waits for the answer to the last call of a client.
@@ -105,45 +95,30 @@ pub(super) fn start(world: &Arc<World>, number: u16, first_key: u16) -> JoinHand
 pub(super) async fn flush_now_and_then(world: Arc<World>) {
     let mut client = Client::new(FLUSHER, world.clone());
     for turn in (0..).take_while(|_| world.goes_on(&actor(FLUSHER))) {
-        client
-            .take_turn(
-                turn,
-                Some(Call { key: KeyId(0), action: Action::Flush, level: Consistency::All, bytes: 0 }),
-            )
-            .await;
+        client.take_turn(turn, Some(small(KeyId(0), Action::Flush, Consistency::All))).await;
         sleep(Duration::from_millis(client.rng.random_range(2_000..10_000))).await;
     }
     world.await_audit().await;
 }
 
-/// After the heal: every kind of call through every node on every key, each of which must succeed. Returns those that
-/// did not.
-pub(crate) async fn check_service(world: &Arc<World>) -> Vec<Operation> {
-    let number = world.options.clients;
-    let mut client = Client::new(number, world.clone());
-    let service = async move {
-        let mut failures = Vec::new();
-        let nodes = client.world.cluster.nodes();
-        for (KeyId(key), &node) in client.world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
-            let actions =
-                [Action::Read, Action::Write { ttl: None }, Action::Read, Action::Delete, Action::Read];
-            for action in actions {
-                let operation =
-                    client.perform(node, KeyId(key), action, Consistency::Quorum, SMALL_BYTES).await;
-                failures.extend(operation.reached().is_none().then_some(operation));
-            }
-            let operation =
-                client.perform(node, KeyId(key), Action::Read, Consistency::One, SMALL_BYTES).await;
-            failures.extend(operation.reached().is_none().then_some(operation));
+/// After the heal: every kind of call through every node on every key.
+pub(crate) async fn try_service(world: Arc<World>) {
+    use Action::{Delete, Flush, Read, Write};
+    let (mut client, nodes) = (Client::new(world.options.clients, world.clone()), world.cluster.nodes());
+    for (key, &node) in world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
+        for action in [Read, Write { ttl: None }, Read, Delete, Read] {
+            client.perform(node, small(key, action, Consistency::Quorum)).await;
         }
-        // Last: it takes everything away.
-        for (node, action) in nodes.into_iter().zip([Action::Flush, Action::Flush, Action::Read]) {
-            let operation = client.perform(node, KeyId(0), action, Consistency::All, SMALL_BYTES).await;
-            failures.extend(operation.reached().is_none().then_some(operation));
-        }
-        failures
-    };
-    machine(number).spawn(service).await.unwrap_or_default()
+        client.perform(node, small(key, Read, Consistency::One)).await;
+    }
+    // Last: it takes everything away.
+    for (node, action) in nodes.into_iter().zip([Flush, Flush, Read]) {
+        client.perform(node, small(KeyId(0), action, Consistency::All)).await;
+    }
+}
+
+fn small(key: KeyId, action: Action, level: Consistency) -> Call {
+    Call { key, action, level, bytes: SMALL_BYTES }
 }
 
 /// Streams that stalled under faults take a few seconds to be given up.
@@ -151,23 +126,16 @@ const READ_ALL_ATTEMPTS: u32 = 20;
 
 /// Reads every key at ALL, as users who want their owners brought up to date would: hints die with the coordinator that
 /// keeps them, and what they held is then found by read repair alone.
-pub(crate) async fn read_all_owners(world: &Arc<World>) {
-    let number = world.options.clients + 1;
-    let mut client = Client::new(number, world.clone());
-    let reads = async move {
-        let nodes = client.world.cluster.nodes();
-        for (KeyId(key), &node) in client.world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
-            for _ in 0..READ_ALL_ATTEMPTS {
-                client.think().await;
-                let read =
-                    client.perform(node, KeyId(key), Action::Read, Consistency::All, SMALL_BYTES).await;
-                if read.reached().is_some() {
-                    break;
-                }
+pub(crate) async fn read_all_owners(world: Arc<World>) {
+    let (mut client, nodes) = (Client::new(world.options.clients + 1, world.clone()), world.cluster.nodes());
+    for (key, &node) in world.plan.shared_keys().into_iter().zip(nodes.iter().cycle()) {
+        for _ in 0..READ_ALL_ATTEMPTS {
+            client.think().await;
+            if client.perform(node, small(key, Action::Read, Consistency::All)).await.reached().is_some() {
+                break;
             }
         }
-    };
-    _ = machine(number).spawn(reads).await;
+    }
 }
 
 pub(super) struct Client {
@@ -212,17 +180,18 @@ impl Client {
             None if self.number == pipeline::CLIENT && self.world.plan.has(Load::Atomic) => {
                 self.send_pipelines().await;
             }
-            None => self.work_by_lot().await,
+            None => {
+                for turn in self.turns() {
+                    self.take_turn(turn, None).await;
+                }
+            }
         }
     }
 
-    async fn work_by_lot(&mut self) {
-        for turn in 0.. {
-            if !self.world.take_call(&actor(self.number)) {
-                return;
-            }
-            self.take_turn(turn, None).await;
-        }
+    /// Its turns, until the calls of the run are used up.
+    pub(super) fn turns(&self) -> impl Iterator<Item = u32> + use<> {
+        let (world, actor) = (self.world.clone(), actor(self.number));
+        (0..).take_while(move |_| world.take_call(&actor))
     }
 
     /// Thinks, and returns the node and the time of the next call, unless shrinking leaves it out.
@@ -241,14 +210,13 @@ impl Client {
     async fn take_turn(&mut self, turn: u32, call: Option<Call>) {
         let contact = self.session.as_ref().and_then(|session| session.node);
         let Some((node, time)) = self.begin_turn(turn, contact).await else { return };
-        let Call { key, action, level, bytes } =
-            call.unwrap_or_else(|| calls::draw(&self.world.options, time, &mut self.rng));
-        let key = KeyId(self.first_key + key.0);
-        if action != Action::Flush {
+        let call = call.unwrap_or_else(|| calls::draw(&self.world.options, time, &mut self.rng));
+        let key = KeyId(self.first_key + call.key.0);
+        if call.action != Action::Flush {
             self.world.journal.steps.name_key(&key.to_string());
         }
         self.sequence = turn;
-        let operation = Box::pin(self.perform(node, key, action, level, bytes)).await;
+        let operation = Box::pin(self.perform(node, Call { key, ..call })).await;
         let is_bound = self.access == Access::Contact;
         if (is_bound && operation.reached().is_none()) || self.rng.random_ratio(WANDER_PERCENT, 100) {
             self.session = None;
@@ -267,14 +235,7 @@ impl Client {
     }
 
     /// Makes one call and writes it down.
-    async fn perform(
-        &mut self,
-        node: usize,
-        key: KeyId,
-        action: Action,
-        level: Consistency,
-        size: usize,
-    ) -> Operation {
+    async fn perform(&mut self, node: usize, Call { key, action, level, bytes: size }: Call) -> Operation {
         self.sequence += 1;
         let is_atomic = self.world.plan.has(Load::Atomic)
             && (key.0 < REGISTERS_BESIDE || !self.world.plan.has(Load::Registers));
@@ -294,7 +255,11 @@ impl Client {
             (Err(error), _) => (Some(node), Answer::Failed { maybe: false, error }),
             (Ok(()), None) => unreachable!("connecting leaves a session"),
         };
-        self.record(write, via, action, level, start, answer)
+        let (WriteId { client, sequence, .. }, journal) = (write, &self.world.journal);
+        let operation =
+            Operation { client, sequence, via, key, action, level, start, end: journal.now(), answer };
+        journal.add(Entry::of(&operation, operation.to_string()), Event::Register(operation.clone()));
+        operation
     }
 
     /// Connects to `node`, or to another one that is up if that fails.
@@ -336,23 +301,5 @@ impl Client {
         }
         self.session = Some(session.seeing(self.seen.as_ref()));
         Ok(())
-    }
-
-    fn record(
-        &self,
-        write: WriteId,
-        via: Option<usize>,
-        action: Action,
-        level: Consistency,
-        start: SimTime,
-        answer: Answer,
-    ) -> Operation {
-        let WriteId { client, sequence, key } = write;
-        let end = self.world.journal.now();
-        let operation = Operation { client, sequence, via, key, action, level, start, end, answer };
-        self.world
-            .journal
-            .add(Entry::of(&operation, operation.to_string()), Event::Register(operation.clone()));
-        operation
     }
 }

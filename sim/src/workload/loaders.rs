@@ -1,9 +1,6 @@
 //! Processes that load rows through the real client.
 
-use super::{
-    World,
-    resp::{Connections, Endpoint},
-};
+use super::{World, resp::Connections};
 use crate::{
     invariants::leases::Event,
     judges,
@@ -122,9 +119,8 @@ impl Loaders {
 
     /// Sends one command as a process of its own would, which closes its connection.
     async fn send(&self, node: usize, line: &str) -> Option<Output> {
-        let endpoint = Endpoint::new(self.world.cluster.resp_address(node));
         let timeout = 2 * self.world.options.request_timeout;
-        Connections::default().call(endpoint, &[line.to_owned()], timeout).await.ok()
+        Connections::default().call((node, ""), &[line.to_owned()], timeout).await.ok()
     }
 
     fn note(&self, event: Event) {

@@ -11,9 +11,9 @@ pub(crate) mod sessions;
 mod tracking;
 pub(crate) mod transfers;
 
-pub(crate) use client::{Callers, check_service, press, pressed, read_all_owners};
+pub(crate) use client::{Callers, press, read_all_owners, try_service};
 
-use crate::{content::KeyId, driver::on_client, episodes, plan::Load, world::World};
+use crate::{content::KeyId, driver::on_client, plan::Load, world::World};
 use madsim::{
     runtime::{Handle, NodeHandle},
     task::JoinHandle,
@@ -37,7 +37,7 @@ pub(crate) struct Loads {
 }
 
 impl Loads {
-    fn add(&mut self, world: &Arc<World>, load: impl AsyncFnOnce(Arc<World>) + Send + 'static) {
+    pub(crate) fn add(&mut self, world: &Arc<World>, load: impl AsyncFnOnce(Arc<World>) + Send + 'static) {
         let (world, machine) = (world.clone(), FIRST_MACHINE + self.others.len() as u16);
         world.state.lock().working += 1;
         self.others.push(madsim::task::spawn_local(on_client(machine, async move || load(world).await)));
@@ -94,9 +94,7 @@ pub(crate) fn start(world: &Arc<World>) -> Loads {
             Load::Flushes => loads.add(world, client::flush_now_and_then),
         }
     }
-    if !world.plan.episodes.is_empty() {
-        loads.add(world, episodes::run);
-    }
+
     loads
 }
 

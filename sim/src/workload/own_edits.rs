@@ -4,11 +4,16 @@
 
 use super::{
     World, machine,
-    resp::{Connections, Endpoint, Timeout, entry},
+    resp::{Connections, Timeout},
 };
-use crate::{cluster::set_weather, fault::Weather, timeline::Entry};
+use crate::{
+    cluster::set_weather,
+    fault::Weather,
+    judges::{Event, Fact},
+    timeline::Entry,
+};
 use futures::future::join_all;
-use shoal_proto::types::{Key, Output};
+use shoal_proto::types::Key;
 use std::{sync::Arc, time::Duration};
 
 /// One message may take longer than two others in a row.
@@ -19,61 +24,44 @@ const COUNTERS: usize = 20;
 /// No other client has a number near this one.
 const FIRST_CLIENT: u16 = 61_000;
 
-/// Increments counters through every node, and reads each back. Returns the reads that missed their increment.
-pub(crate) async fn missed(world: &Arc<World>) -> Vec<String> {
+/// Increments counters through every node, and reads each back.
+pub(crate) async fn run(world: &Arc<World>) {
     // A read that hedges may get the answer of the third owner first.
     if world.options.read_patience < ROUND_TRIP || !is_calm(world) {
-        return Vec::new();
+        return;
     }
     set_weather(UNEVEN);
-    let clients = world
-        .cluster
-        .up()
-        .into_iter()
-        .map(|node| machine(FIRST_CLIENT + node as u16).spawn(read_back(world.clone(), node)));
-    let missed: Vec<String> =
-        join_all(clients).await.into_iter().flat_map(|it| it.unwrap_or_default()).collect();
-    if is_calm(world) { missed } else { Vec::new() }
+    let start = |node| machine(FIRST_CLIENT + node as u16).spawn(read_back(world.clone(), node));
+    let calls = join_all(world.cluster.up().into_iter().map(start)).await;
+    if is_calm(world) {
+        calls.into_iter().flatten().flatten().for_each(|(entry, event)| world.journal.add(entry, event));
+    }
 }
 
 /// Whether all nodes agree on whom to ask first.
 fn is_calm(world: &Arc<World>) -> bool {
-    world.cluster.up().into_iter().filter_map(|node| world.cluster.node(node)).all(|running| {
+    world.cluster.running().all(|(_, running)| {
         let (status, slow) = (running.info().status(), running.info().slow_members());
         slow.is_empty() && status.nodes.iter().all(|it| !it.member || (it.live && it.info.ready))
     })
 }
 
-async fn read_back(world: Arc<World>, node: usize) -> Vec<String> {
+async fn read_back(world: Arc<World>, node: usize) -> Vec<Fact> {
     let is_elsewhere = |name: &String| {
         Key::new(name.clone()).is_ok_and(|key| !world.cluster.owners_of(&key).contains(&node))
     };
     let names = (0..10 * COUNTERS).map(|number| format!("seen:{node}:{number}"));
     let keys: Vec<String> = names.filter(is_elsewhere).take(COUNTERS + 1).collect();
-    let (connections, endpoint) = (Connections::default(), Endpoint::new(world.cluster.resp_address(node)));
-    let mut missed = Vec::new();
+    let (connections, timeout) = (Connections::default(), Timeout::Total(world.options.request_timeout));
+    let mut calls = Vec::new();
     let pairs = keys.iter().zip(keys.iter().skip(1));
     // Only the second turn can meet an old value: a miss is checked with another owner.
     for (other, counter) in pairs.clone().chain(pairs) {
         // The first key has a message leave for an owner that the counter may have, too.
         let lines = [format!("INCR {counter}"), format!("MGET {other} {counter}")];
-        let from = world.journal.now();
-        let replies = connections
-            .pipeline(endpoint.clone(), &lines, Timeout::Total(world.options.request_timeout))
-            .await;
-        let calls = [0, 1].map(|index| Entry {
-            key: Some(counter.clone()),
-            ..entry(node, &lines[index], from..world.journal.now(), &replies[index])
-        });
-        if let [Ok(Output::Integer(count)), Ok(Output::Array(values))] = &replies[..]
-            && values.last() != Some(&Output::Bulk(count.to_string().into()))
-        {
-            missed.push(format!(
-                "a read misses the increment before it\n  {}\n  {}",
-                calls[0].text, calls[1].text
-            ));
+        for (entry, reply) in connections.timed(&world.journal, (node, ""), &lines, timeout).await {
+            calls.push((Entry { key: Some(counter.clone()), ..entry }, Event::OwnEdit(reply.ok())));
         }
-        calls.into_iter().for_each(|call| world.journal.record(call));
     }
-    missed
+    calls
 }

@@ -2,21 +2,22 @@
 
 use super::{
     World,
-    resp::{self, Connections, Endpoint, Failure, entry},
+    resp::{self, Connections, Failure, Timeout},
 };
 use crate::{
     judges::{
         Event::Queue,
         queues::{Event, LISTS, STREAM},
+        service::PROMPT,
     },
     plan::pick,
-    timeline::{Entry, Kind},
+    timeline::Entry,
 };
 use futures::future::{join, join_all, join5};
 use rand::{RngExt as _, rngs::StdRng};
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::Output;
-use std::{cell::RefCell, collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The longest pause of a client between two calls.
@@ -25,14 +26,9 @@ const THINK_MS: u64 = 160;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Within this time jobs have returned, and nodes know each other's subscribers again.
 pub(crate) const AFTERMATH: Duration = Duration::from_secs(6);
-/// A wake-up or a message takes less. The check for lost wake-ups comes once a second.
-const PROMPT: Duration = Duration::from_millis(200);
 /// The key under which the timeline shows both lists, because a pop names both.
 const JOBS: &str = "jobs";
 const CHANNEL: &str = "news";
-
-/// The messages that the subscriber of each node has got.
-type Heard = RefCell<BTreeSet<(usize, u64)>>;
 
 /// A client that stays with one node until a call fails.
 struct Client<'a> {
@@ -57,7 +53,7 @@ pub(super) async fn create_group(world: &World) {
 }
 
 pub(super) async fn run(world: Arc<World>) {
-    let (heard, client) = (Heard::default(), |name| Client::new(&world, name));
+    let client = |name| Client::new(&world, name);
     let work = async {
         let consumers = join_all(["consumer-0", "consumer-1"].map(|name| client(name).consume()));
         let poppers = join_all(["popper-0", "popper-1"].map(|name| {
@@ -72,13 +68,11 @@ pub(super) async fn run(world: Arc<World>) {
         join5(consumers, poppers, producer, pusher, publisher).await;
         world.await_audit().await;
         sleep(AFTERMATH).await;
-        if let Err(failure) = client("auditor").audit(&heard).await {
-            world.object("service", format!("with all nodes back, {}", failure.error));
-        }
+        drop(client("auditor").audit().await);
     };
     tokio::select! {
         biased;
-        _ = join_all((0..world.cluster.size()).map(|node| subscribe(&world, node, &heard))) => {}
+        _ = join_all((0..world.cluster.size()).map(|node| subscribe(&world, node))) => {}
         () = Box::pin(work) => {}
     }
 }
@@ -95,30 +89,23 @@ pub(crate) async fn pop_before(world: &World, fault: impl AsyncFnOnce(usize)) {
 }
 
 /// Subscribes at one node, and again whenever that connection ends.
-async fn subscribe(world: &World, node: usize, heard: &Heard) {
-    let (endpoint, mut connections) = (Endpoint::with(world.cluster.resp_address(node), "SUBSCRIBE news"), 0);
+async fn subscribe(world: &World, node: usize) {
+    let mut connections = 0;
     loop {
         while world.cluster.nodes().contains(&node)
-            && let Ok(mut connection) = resp::open(&endpoint).await
+            && let Ok(mut connection) = resp::open((node, "SUBSCRIBE news")).await
         {
             let subscription = world.number();
             while let Ok(Output::Array(parts)) = resp::read(&mut connection).await {
-                let (text, now) = (parts.last().map(text).unwrap_or_default(), world.journal.now());
+                let text = parts.last().map(text).unwrap_or_default();
                 let numbers =
                     text.split_once('-').and_then(|(from, it)| from.parse().ok().zip(it.parse().ok()));
                 let (from, message) = numbers.expect("a message arrives as it was sent");
-                let entry = Entry::new(
-                    Kind::Read,
-                    &format!("subscriber {node}"),
-                    now,
-                    now,
-                    &format!("message {text} at node {node}"),
-                );
-                world.journal.add(
-                    Entry { key: Some(CHANNEL.into()), values: vec![message], ..entry },
-                    Queue(Event::Heard(subscription, from)),
-                );
-                heard.borrow_mut().insert((node, message));
+                let (row, what) = (format!("subscriber {node}"), format!("message {text} at node {node}"));
+                let entry = world.journal.sighting(&row, Some(CHANNEL.into()), &what);
+                world
+                    .journal
+                    .add(Entry { values: vec![message], ..entry }, Queue(Event::Heard(subscription, from)));
                 (0..connections.min(1)).for_each(|_| sometimes("subscriber connected again"));
             }
             connections += 1;
@@ -187,7 +174,7 @@ impl<'a> Client<'a> {
     }
 
     /// Reads all that is left. In a healthy cluster, a push wakes a client of any node at once, and a message reaches the subscribers of all.
-    async fn audit(mut self, heard: &Heard) -> Result<(), Failure> {
+    async fn audit(mut self) -> Result<(), Failure> {
         let (world, nodes) = (self.world, self.world.cluster.nodes());
         if world.forfeited(Some(STREAM)).is_none() {
             self.call("CL QUORUM XRANGE events - +", Event::Listed).await?;
@@ -200,43 +187,27 @@ impl<'a> Client<'a> {
         for (&node, &next) in nodes.iter().zip(nodes.iter().cycle().skip(1)) {
             let ([mut blocked, mut other], message) =
                 ([node, next].map(|node| Self { node, ..Self::new(world, "bell") }), world.number());
-            let wait =
-                async { blocked.call("BLPOP bell 5", Event::Other).await.map(|_| world.journal.now()) };
             let ring = async {
                 sleep(PROMPT).await;
-                other.call(&format!("PUBLISH news {}-{message}", other.connection), Event::Other).await?;
-                other.call(&format!("RPUSH bell {message}"), Event::Other).await.map(|_| world.journal.now())
+                let publish = format!("PUBLISH news {}-{message}", other.connection);
+                other.call(&publish, Event::Announced(nodes.len())).await?;
+                other.call(&format!("RPUSH bell {message}"), Event::Rung).await
             };
-            let (woken, rung) = join(wait, ring).await;
-            if woken? >= rung?.plus(PROMPT) {
-                world.object("wake-ups", format!("a client of node {node} was woken late"));
-            }
+            drop(join(blocked.call("BLPOP bell 5", Event::Woken), ring).await);
             sleep(PROMPT).await;
-            if let Some(deaf) = nodes.iter().find(|it| !heard.borrow().contains(&(**it, message))) {
-                world.object("messages arrive", format!("node {deaf} has missed message {message}"));
-            }
         }
         Ok(())
     }
 
     async fn call(&mut self, line: &str, event: Event) -> Result<Output, Failure> {
-        let (World { journal, cluster, .. }, from) = (self.world, self.world.journal.now());
-        let answer = self
-            .redis
-            .call(Endpoint::new(cluster.resp_address(self.node)), &[line.to_owned()], PATIENCE)
-            .await;
+        let (World { journal, cluster, .. }, timeout) = (self.world, Timeout::Total(PATIENCE));
+        let (entry, answer) =
+            self.redis.timed(journal, (self.node, ""), &[line.into()], timeout).await.remove(0);
         let key = [STREAM, CHANNEL, "bell"].into_iter().find(|key| line.contains(key)).unwrap_or(JOBS);
         let sends = ["XADD", "RPUSH", "PUBLISH"].iter().any(|command| line.starts_with(command));
         let sent = line.rsplit([' ', '-']).next().filter(|_| sends).and_then(|number| number.parse().ok());
         let values = answer.iter().flat_map(numbers).chain(sent).collect();
-        journal.add(
-            Entry {
-                key: Some(key.to_owned()),
-                values,
-                ..entry(self.node, line, from..journal.now(), &answer)
-            },
-            Queue(event),
-        );
+        journal.add(Entry { key: Some(key.to_owned()), values, ..entry }, Queue(event));
         if answer.is_err() {
             let node = pick(&mut self.rng, &cluster.nodes());
             self.connect(node);

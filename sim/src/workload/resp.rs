@@ -4,15 +4,16 @@
 //! was sent on it.
 
 use crate::{
+    cluster::resp_address,
     history::SimTime,
-    journal::Request,
+    journal::{Journal, Request},
     timeline::{Entry, Fate, shown},
 };
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::Output;
-use std::{collections::BTreeMap, io, net::SocketAddr, ops::Range, time::Duration};
+use std::{collections::BTreeMap, io, ops::Range, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -24,25 +25,9 @@ const GRACE: Duration = Duration::from_millis(100);
 
 type Connection = BufReader<TcpStream>;
 
-/// Which connection a call takes. A level or a database stays with its connection, so each has its own.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Endpoint {
-    address: SocketAddr,
-    /// The first command of the connection.
-    setup: Option<String>,
-}
-
-impl Endpoint {
-    /// A connection with the node's defaults.
-    pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, setup: None }
-    }
-
-    /// One that begins with `setup`, such as `CL QUORUM`.
-    pub(crate) fn with(address: SocketAddr, setup: impl Into<String>) -> Self {
-        Self { address, setup: Some(setup.into()) }
-    }
-}
+/// Which connection a call takes: its node, and its first command unless that is empty. A level or a database stays with its connection.
+pub(crate) type Endpoint<'a> = (usize, &'a str);
+pub(crate) type Reply = Result<Output, Failure>;
 
 /// How long a client waits.
 #[derive(Clone, Copy)]
@@ -61,13 +46,8 @@ pub(crate) struct Failure {
     pub(crate) error: String,
 }
 
-/// What became of a command.
-pub(crate) fn fate(reply: &Result<Output, Failure>) -> Fate {
-    reply.as_ref().map_or_else(|failure| Fate::of_failure(failure.maybe), |_| Fate::Done)
-}
-
 /// A command through the node `via`, as the timeline shows it. Its first argument counts as its key.
-pub(crate) fn entry(via: usize, line: &str, time: Range<SimTime>, reply: &Result<Output, Failure>) -> Entry {
+pub(crate) fn entry(via: usize, line: &str, time: Range<SimTime>, reply: &Reply) -> Entry {
     const READS: [&str; 8] = ["KEYS", "SCAN", "GET", "MGET", "LRANGE", "SMEMBERS", "HKEYS", "XRANGE"];
     // Only padding makes a word so long.
     let short = |word: &str| match word.get(..40) {
@@ -76,46 +56,30 @@ pub(crate) fn entry(via: usize, line: &str, time: Range<SimTime>, reply: &Result
     };
     let words = Vec::from_iter(line.split(' ').map(short));
     let (key, writes) = (words.get(1).cloned(), !words.iter().any(|word| READS.contains(&word.as_str())));
-    let request = Request {
-        row: format!("via node {via}"),
-        from: time.start,
-        key,
-        writes,
-        text: format!("node {via}: {}", words.join(" ")),
-    };
-    request.answered(
-        time.end,
-        &reply.as_ref().map_or_else(|failure| failure.error.clone(), shown),
-        fate(reply),
-    )
+    let (row, text) = (format!("via node {via}"), format!("node {via}: {}", words.join(" ")));
+    let request = Request { row, from: time.start, key, writes, text };
+    match reply {
+        Ok(output) => request.answered(time.end, &shown(output), Fate::Done),
+        Err(Failure { maybe, error }) => request.answered(time.end, error, Fate::of_failure(*maybe)),
+    }
 }
 
 /// The connections of one client.
 #[derive(Default)]
 pub(crate) struct Connections {
     // Held to take one out or put it back; never across an await.
-    idle: Mutex<BTreeMap<Endpoint, Connection>>,
+    idle: Mutex<BTreeMap<(usize, String), Connection>>,
 }
 
 impl Connections {
     /// Sends commands, and returns the last reply.
-    pub(crate) async fn call(
-        &self,
-        endpoint: Endpoint,
-        lines: &[String],
-        timeout: Duration,
-    ) -> Result<Output, Failure> {
-        self.pipeline(endpoint, lines, Timeout::Total(timeout)).await.pop().expect("a call has a command")
+    pub(crate) async fn call(&self, to: Endpoint<'_>, lines: &[String], timeout: Duration) -> Reply {
+        self.pipeline(to, lines, Timeout::Total(timeout)).await.pop().expect("a call has a command")
     }
 
     /// Sends commands whose words are separated by spaces, all at once, and returns the reply to each. A connection that fails or
     /// times out is closed: its late replies would pass for those of the next commands.
-    pub(crate) async fn pipeline(
-        &self,
-        endpoint: Endpoint,
-        lines: &[String],
-        timeout: Timeout,
-    ) -> Vec<Result<Output, Failure>> {
+    pub(crate) async fn pipeline(&self, to: Endpoint<'_>, lines: &[String], timeout: Timeout) -> Vec<Reply> {
         let start = Instant::now();
         let deadline = || match timeout {
             Timeout::Total(timeout) => start + timeout + GRACE,
@@ -123,9 +87,9 @@ impl Connections {
         };
         let (mut replies, mut is_sent) = (Vec::new(), false);
         let exchange = async {
-            let (mut connection, is_reused) = match self.take(&endpoint) {
+            let (mut connection, is_reused) = match self.take(to) {
                 Some(connection) => (connection, true),
-                None => (within(deadline(), open(&endpoint)).await?, false),
+                None => (within(deadline(), open(to)).await?, false),
             };
             is_sent = true;
             write(&mut connection, lines).await?;
@@ -141,7 +105,7 @@ impl Connections {
             io::Result::Ok(connection)
         };
         match exchange.await {
-            Ok(connection) => drop(self.idle.lock().insert(endpoint, connection)),
+            Ok(connection) => drop(self.idle.lock().insert((to.0, to.1.to_owned()), connection)),
             Err(error) => {
                 replies.resize(lines.len(), Err(Failure { maybe: is_sent, error: error.to_string() }))
             }
@@ -149,9 +113,26 @@ impl Connections {
         replies
     }
 
+    /// The same, with an entry for the timeline beside each reply.
+    pub(crate) async fn timed(
+        &self,
+        journal: &Journal,
+        to: Endpoint<'_>,
+        lines: &[String],
+        timeout: Timeout,
+    ) -> Vec<(Entry, Reply)> {
+        let from = journal.now();
+        let replies = if lines.is_empty() { Vec::new() } else { self.pipeline(to, lines, timeout).await };
+        lines
+            .iter()
+            .zip(replies)
+            .map(|(line, it)| (entry(to.0, line, from..journal.now(), &it), it))
+            .collect()
+    }
+
     /// The idle connection, unless the node has closed it meanwhile.
-    fn take(&self, endpoint: &Endpoint) -> Option<Connection> {
-        let mut connection = self.idle.lock().remove(endpoint)?;
+    fn take(&self, to: Endpoint<'_>) -> Option<Connection> {
+        let mut connection = self.idle.lock().remove(&(to.0, to.1.to_owned()))?;
         let Some(unread) = connection.fill_buf().now_or_never() else { return Some(connection) };
         let unread = unread.unwrap_or_default();
         assert!(unread.is_empty(), "a node has sent more replies than commands: {}", unread.escape_ascii());
@@ -170,10 +151,10 @@ async fn within<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>)
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-pub(super) async fn open(endpoint: &Endpoint) -> io::Result<Connection> {
-    let mut connection = BufReader::new(TcpStream::connect(endpoint.address).await?);
-    if let Some(setup) = &endpoint.setup {
-        write(&mut connection, std::slice::from_ref(setup)).await?;
+pub(super) async fn open((node, setup): Endpoint<'_>) -> io::Result<Connection> {
+    let mut connection = BufReader::new(TcpStream::connect(resp_address(node)).await?);
+    if !setup.is_empty() {
+        write(&mut connection, &[setup.to_owned()]).await?;
         if let Output::Error(error) = read(&mut connection).await? {
             return Err(io::Error::other(error));
         }

@@ -2,12 +2,11 @@
 
 use super::{
     World,
-    resp::{self, Connections, Endpoint, entry},
+    resp::{self, Connections, Timeout, entry},
 };
 use crate::{
     evidence::Health,
     judges::{Event::Tracking, tracking::Event},
-    timeline::{Entry, Kind},
 };
 use shoal_proto::types::Output;
 use std::{
@@ -50,10 +49,9 @@ pub(super) async fn run(world: Arc<World>) {
         let Some((node, _)) = world.turn(ACTOR, starting(), rng).await else { continue };
         let other = world.cluster.up().into_iter().find(|it| *it != node).unwrap_or(node);
         let change = async |line: String| {
-            let (endpoint, from) =
-                (Endpoint::with(world.cluster.resp_address(other), "CL QUORUM"), world.journal.now());
-            let reply = writer.call(endpoint, std::slice::from_ref(&line), PATIENCE).await;
-            (entry(other, &line, from..world.journal.now(), &reply), reply.is_ok())
+            let (to, timeout) = ((other, "CL QUORUM"), Timeout::Total(PATIENCE));
+            let (entry, reply) = writer.timed(&world.journal, to, &[line], timeout).await.remove(0);
+            (entry, reply.is_ok())
         };
         if stock.len() < STOCK {
             let key = format!("tracked:{}", world.number());
@@ -90,8 +88,7 @@ pub(super) async fn run(world: Arc<World>) {
 
 impl Tracker {
     async fn open(world: &Arc<World>, node: usize) -> Option<Self> {
-        let mut connection =
-            resp::open(&Endpoint::with(world.cluster.resp_address(node), "HELLO 3")).await.ok()?;
+        let mut connection = resp::open((node, "HELLO 3")).await.ok()?;
         resp::write(&mut connection, &["CLIENT TRACKING ON".to_owned()]).await.ok()?;
         resp::read(&mut connection).await.ok().filter(|reply| matches!(reply, Output::Status(_)))?;
         let ((input, requests), (answer, replies)) = (split(connection), mpsc::channel(1));
@@ -126,12 +123,6 @@ impl Drop for Tracker {
 }
 
 fn invalidate(world: &World, connection: u64, key: Option<String>) {
-    let (now, what) = (
-        world.journal.now(),
-        format!("connection {connection} drops {}", key.as_deref().unwrap_or("all keys")),
-    );
-    world.journal.add(
-        Entry { key, ..Entry::new(Kind::Read, ACTOR, now, now, &what) },
-        Tracking(Event::Invalidated(connection)),
-    );
+    let what = format!("connection {connection} drops {}", key.as_deref().unwrap_or("all keys"));
+    world.journal.add(world.journal.sighting(ACTOR, key, &what), Tracking(Event::Invalidated(connection)));
 }

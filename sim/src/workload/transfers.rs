@@ -2,7 +2,7 @@
 
 use super::{
     World, actor, machine,
-    resp::{Connections, Endpoint, is_in_doubt},
+    resp::{Connections, is_in_doubt},
 };
 use crate::{
     features::Workload,
@@ -39,9 +39,9 @@ pub(super) fn start(world: &Arc<World>, client: u16) -> JoinHandle<()> {
 }
 
 /// Has a new client make one call.
-pub(crate) fn begin(world: &Arc<World>, client: u16, via: usize, call: Call) -> JoinHandle<Option<Output>> {
+pub(crate) fn begin(world: &Arc<World>, client: u16, via: usize, call: Call) -> JoinHandle<()> {
     let world = world.clone();
-    machine(client).spawn(async move { send(&world, &Connections::default(), via, call).await })
+    machine(client).spawn(async move { _ = send(&world, &Connections::default(), via, call).await })
 }
 
 /// Reads the accounts through every node, and waits until a second region shows the same.
@@ -50,9 +50,6 @@ pub(super) async fn audit(world: Arc<World>) {
     let (redis, mut at_home) = (Connections::default(), None);
     for node in world.cluster.nodes() {
         at_home = send(&world, &redis, node, Call::Audit).await;
-        if at_home.is_none() {
-            world.object("service", format!("with all nodes back, an audit through node {node} fails"));
-        }
     }
     let arrival = async {
         while audit_abroad(&world, &redis, 0).await != at_home {
@@ -76,17 +73,14 @@ fn habits(world: &World) -> Habits {
 
 /// Audits the second region. No judge sees that: it may find half of a transfer, but must undo nothing.
 async fn audit_abroad(world: &World, redis: &Connections, via: usize) -> Option<Output> {
-    let address = world.cluster.resp_address(*world.cluster.region(1).get(via % world.options.nodes)?);
-    redis
-        .call(Endpoint::new(address), &habits(world).lines(0, Call::Audit), world.options.request_timeout)
-        .await
-        .ok()
+    let via = *world.cluster.region(1).get(via % world.options.nodes)?;
+    redis.call((via, ""), &habits(world).lines(0, Call::Audit), world.options.request_timeout).await.ok()
 }
 
 async fn send(world: &World, redis: &Connections, via: usize, call: Call) -> Option<Output> {
     let (number, start) = (world.number(), world.journal.now());
-    let (address, lines) = (world.cluster.resp_address(via), habits(world).lines(number, call));
-    let answer = redis.call(Endpoint::new(address), &lines, 2 * world.options.request_timeout).await;
+    let lines = habits(world).lines(number, call);
+    let answer = redis.call((via, ""), &lines, 2 * world.options.request_timeout).await;
     if let Err(failure) = &answer {
         world.journal.note(&format!("call {number}: {}", failure.error));
     }

@@ -10,7 +10,11 @@ use super::{
     sums::Sums,
     violation,
 };
-use crate::{atomic::Exchange, content::KeyId, evidence::Evidence};
+use crate::{
+    atomic::{Exchange, Request},
+    content::KeyId,
+    evidence::Evidence,
+};
 use std::{
     cell::Cell,
     cmp::Reverse,
@@ -180,10 +184,14 @@ impl Search<'_> {
             let mut requests = Vec::new();
             for (call, step) in unspent.iter().copied() {
                 // Of equal requests the earliest stands for all.
-                if requests.contains(&step.call.request) {
+                let request = match step.call.request {
+                    Request::Write(value, ttl) => Request::Write(value.map(|it| self.named.blurred(it)), ttl),
+                    other => other,
+                };
+                if requests.contains(&request) {
                     continue;
                 }
-                requests.push(step.call.request);
+                requests.push(request);
                 let states = step.outcomes(order.state, now).filter(|state| !can_wait(step, *state));
                 for state in states.map(|state| self.named.blur(state)).filter(|state| *state != order.state)
                 {

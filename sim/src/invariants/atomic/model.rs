@@ -3,11 +3,9 @@
 use crate::{
     atomic::{Exchange, Reply, Request, Sighting},
     evidence::Evidence,
-    history::SimTime,
+    history::{NEVER, SimTime},
 };
 use std::{collections::BTreeSet, time::Duration};
-
-const NEVER: SimTime = SimTime(u64::MAX);
 
 /// What a key holds.
 pub(super) type State = Option<Held>;
@@ -61,10 +59,11 @@ impl Named {
 
     /// `state`, with one value for all that lead to no named one. A search would otherwise try every increment on each of them.
     pub(super) fn blur(&self, state: State) -> State {
-        let leads_to_named =
-            |value: u64| self.values.range(value..=value.saturating_add(self.increments)).next().is_some();
-        let blur = |value| if leads_to_named(value) { value } else { Self::OTHER };
-        state.map(|held| Held { value: held.value.map(blur), ..held })
+        state.map(|held| Held { value: held.value.map(|value| self.blurred(value)), ..held })
+    }
+
+    pub(super) fn blurred(&self, value: u64) -> u64 {
+        self.values.range(value..=value.saturating_add(self.increments)).next().map_or(Self::OTHER, |_| value)
     }
 }
 

@@ -52,6 +52,12 @@ fn told(before: &[Call], (time, request): (Range<u64>, Request), right: Reply, w
     assert!(with(wrong).contains(&judge.to_owned()));
 }
 
+/// Why a search through so many `orders` cannot explain the `last` call.
+fn verdict(before: &[Call], last: Call, orders: usize) -> Option<&'static str> {
+    let calls = exchanges(&[before, &[last]].concat());
+    linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), orders).map(|(_, verdict)| verdict)
+}
+
 fn failed(maybe: bool) -> Reply {
     Failed { maybe, error: String::new() }
 }
@@ -89,13 +95,19 @@ fn late_increments_are_found_among_many_writes_in_doubt() {
         [ONE_MORE, Add(1, Some(SECOND))].map(|request| vec![(0..1, request, failed(true)); 15]).concat();
     let last = (2..3, Write(Some(5_000), None), Written(tag(1)));
     let before: Vec<Call> = writes.chain(increments).chain([last]).collect();
-    let verdict = |count, orders| {
-        let calls = exchanges(&[&before[..], &[(4..5, ONE_MORE, Number(count))]].concat());
-        linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), orders).map(|(_, verdict)| verdict)
-    };
+    let verdict = |count, orders| verdict(&before, (4..5, ONE_MORE, Number(count)), orders);
     assert_eq!(verdict(5_031, linearizable::ORDERS), None);
     assert_eq!(verdict(5_032, linearizable::ORDERS), Some(linearizable::NO_ORDER));
     assert_eq!(verdict(5_031, 10), Some(linearizable::GAVE_UP));
+}
+
+/// An owner that is out of memory leaves many writes in doubt, and `EXISTS` does not tell which has taken effect.
+#[test]
+fn writes_in_doubt_that_nobody_reads_stand_for_each_other() {
+    let writes = (1..=60).map(|write| (0..1, Write(Some(write), None), failed(true)));
+    let looks = (1..9).flat_map(|it| [(4 * it..4 * it, Exists, Yes), (4 * it + 2..4 * it + 2, Flush, Yes)]);
+    let before = Vec::from_iter(writes.chain(looks));
+    assert_eq!(verdict(&before, (50..51, Read, value(99)), 1_000), Some(linearizable::NO_ORDER));
 }
 
 #[test]
@@ -104,12 +116,7 @@ fn a_doubled_increment_does_not_pass_for_a_late_one() {
     let before: Vec<Call> = (1..=60).map(|call| (0..1, Add(amount(call), None), failed(true))).collect();
     let before = [before, vec![(2..3, Add(amount(99), None), Number(amount(99)))]].concat();
     let late = amount(99) + [3, 11, 19, 24, 40, 58].map(amount).iter().sum::<u64>();
-    let verdict = |sum| {
-        let calls = exchanges(&[&before[..], &[(4..5, Read, value(sum))]].concat());
-        let unexplained =
-            linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), linearizable::ORDERS);
-        unexplained.map(|(_, verdict)| verdict)
-    };
+    let verdict = |sum| verdict(&before, (4..5, Read, value(sum)), linearizable::ORDERS);
     assert_eq!([late, 2 * amount(99)].map(verdict), [None, Some(linearizable::NO_ORDER)]);
 }
 
@@ -119,12 +126,7 @@ fn a_sum_of_twenty_late_increments_is_decided() {
     let amount = |call: u64| 2 * call + (1 << (20 + call % 23));
     let before: Vec<Call> = (1..=38).map(|call| (0..1, Add(amount(call), None), failed(true))).collect();
     let late: u64 = (10..30).map(amount).sum();
-    let verdict = |sum| {
-        let calls = exchanges(&[&before[..], &[(4..5, Read, value(sum))]].concat());
-        let unexplained =
-            linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), linearizable::ORDERS);
-        unexplained.map(|(_, verdict)| verdict)
-    };
+    let verdict = |sum| verdict(&before, (4..5, Read, value(sum)), linearizable::ORDERS);
     assert_eq!([late, late + 1].map(verdict), [None, Some(linearizable::NO_ORDER)]);
 }
 

@@ -17,39 +17,28 @@ use crate::{
     history::{Action, Answer, History, Operation},
 };
 use shoal_proto::types::Tag;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use zones::{Call, Disorder, Kind};
 
 const NAME: &str = "linearizability";
 
-/// What a level that orders everything is called.
-const LEVEL: &str = "LINEARIZABLE";
-
 /// Keys whose operations no order explains.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    check_those(evidence, |operation| operation.level.name() == LEVEL)
+    check_those(evidence, |operation| operation.level.is_linearizable())
 }
 
 fn check_those(evidence: &Evidence, ordered: impl Fn(&Operation) -> bool) -> Vec<Violation> {
     let history = &evidence.history;
-    let mut keys: Vec<KeyId> = history.operations.iter().filter(|op| ordered(op)).map(|op| op.key).collect();
-    keys.sort_unstable();
-    keys.dedup();
+    let keys = BTreeSet::from_iter(history.operations.iter().filter(|op| ordered(op)).map(|op| op.key));
     keys.into_iter().filter_map(|key| check_key(history, key, &ordered)).collect()
 }
 
 fn check_key(history: &History, key: KeyId, ordered: &impl Fn(&Operation) -> bool) -> Option<Violation> {
     let operations: Vec<&Operation> = history.on(key).collect();
     let names = Names::new(&operations);
-    let mut told = Vec::new();
-    let mut calls = Vec::new();
-    for operation in operations {
-        if let Some(call) = names.call(history, operation, ordered(operation)) {
-            told.push(operation);
-            calls.push(call);
-        }
-    }
+    let calls = operations.iter().filter_map(|it| Some((*it, names.call(history, it, ordered(it))?)));
+    let (told, mut calls): (Vec<_>, Vec<_>) = calls.unzip();
     calls.extend(names.unnamed(&calls));
     let disorder = zones::disorder(&calls)?;
     let at = |place: usize| told.get(place).map_or_else(|| "a deletion".to_owned(), ToString::to_string);
@@ -123,15 +112,10 @@ impl Names {
 
     /// Deletions that failed, and may have happened all the same, are known by nothing but the tags of their tombstones.
     fn unnamed(&self, calls: &[Call<Version>]) -> Vec<Call<Version>> {
-        let mut tags: Vec<Tag> = calls
-            .iter()
-            .filter_map(|call| match call.kind {
-                Kind::Read(Some(Version::Tagged(tag))) => Some(tag),
-                _ => None,
-            })
-            .collect();
-        tags.sort_unstable();
-        tags.dedup();
+        let tags = BTreeSet::from_iter(calls.iter().filter_map(|call| match call.kind {
+            Kind::Read(Some(Version::Tagged(tag))) => Some(tag),
+            _ => None,
+        }));
         let write = |tag| Call { kind: Kind::Write(Version::Tagged(tag)), start: 1, end: None };
         tags.into_iter().map(write).collect()
     }
@@ -144,7 +128,7 @@ fn makes_a_version(operation: &Operation) -> bool {
 
 /// Whether a read that found nothing at all may have come after a write.
 fn may_be_forgotten(history: &History, read: &Operation) -> bool {
-    history.may_be_dead(read.key, smallest_tag(), read.end) || follows_tombstone(history, read)
+    history.may_be_dead(read.key, Tag::FIRST, read.end) || follows_tombstone(history, read)
 }
 
 /// Whether the newest version that anyone had met by then is a tombstone. A change of expiry leaves one where it finds nothing.
@@ -157,10 +141,6 @@ fn follows_tombstone(history: &History, read: &Operation) -> bool {
         _ => None,
     });
     met.max_by_key(|(tag, is_dead)| (*tag, !is_dead)).is_some_and(|(_, is_dead)| is_dead)
-}
-
-fn smallest_tag() -> Tag {
-    Tag::from_bits(1).unwrap_or_else(|| unreachable!("not 0"))
 }
 
 #[cfg(test)]

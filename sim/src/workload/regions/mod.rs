@@ -4,10 +4,10 @@ mod calls;
 
 use super::World;
 use crate::{
-    cluster::{REGIONS, until},
-    episodes::RegionFaults,
+    cluster::{REGIONS, metric, until},
     journal::Request,
     judges::{Event::Region, regions::Event},
+    nemesis::episodes::RegionFaults,
     plan::Load,
     regions::{self, Call, KEYS, Step},
     timeline::{self, Fate},
@@ -108,17 +108,9 @@ impl Caller<'_> {
         event: impl FnOnce(Option<Reply>) -> Event,
     ) {
         let World { cluster, journal, .. } = self.world;
-        let up = Vec::from_iter(
-            cluster
-                .region(region)
-                .into_iter()
-                .filter_map(|node| Some((node, cluster.node(node)?.coordinator()))),
-        );
-        let Some((via, node)) =
-            (self.turn as usize).checked_rem(up.len()).and_then(|it| up.into_iter().nth(it))
-        else {
-            return;
-        };
+        let running = |node| Some((node, cluster.node(node)?.coordinator()));
+        let mut up = cluster.region(region).into_iter().filter_map(running);
+        let Some((via, node)) = up.nth(self.turn as usize % up.clone().count().max(1)) else { return };
         let text = format!("region {region} via node {via}: {text}");
         let request = Request { row: REGIONS[region].to_owned(), from: journal.now(), key, writes, text };
         let (sent, now) = (cluster.host(via).spawn(work(node)).await, journal.now());
@@ -215,22 +207,11 @@ impl Caller<'_> {
             for region in 0..evicts.len() {
                 self.call(region, Call::Get, key).await;
             }
-            let entry = timeline::Entry::new(
-                timeline::Kind::Read,
-                "owners",
-                journal.now(),
-                journal.now(),
-                &format!("a look at {}", label(key)),
-            );
-            journal.add(
-                timeline::Entry { key: Some(label(key)), ..entry },
-                Region(Event::Compared { key, copies, evicts: evicts.clone() }),
-            );
+            let entry = journal.sighting("owners", Some(label(key)), &format!("a look at {}", label(key)));
+            journal.add(entry, Region(Event::Compared { key, copies, evicts: evicts.clone() }));
         }
         if is_alone {
-            let metrics: String = nodes(world).map(|(_, node)| node.info().metrics_text()).collect();
-            let lines = metrics.lines().filter(|line| line.starts_with("shoal_region_copies"));
-            let copies = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum();
+            let copies = nodes(world).map(|(_, node)| metric(&node, "shoal_region_copies")).sum();
             journal.add_since(journal.now(), Region(Event::Counted(copies)));
             if 4 * self.failed > self.turn {
                 world.object("service", format!("{} of {} calls have failed", self.failed, self.turn));

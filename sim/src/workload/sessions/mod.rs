@@ -5,7 +5,7 @@ mod sending;
 
 use super::{World, resp::Connections};
 use crate::{
-    judges::elements::{Answer, Call},
+    judges::{Event, elements::Call},
     plan::{Load, pick},
 };
 use key::{Key, Kind, answer, padded};
@@ -116,16 +116,12 @@ impl<'a> Clients<'a> {
                 let keys = Vec::from_iter(keys.filter(|_| self.rng.random_ratio(percent, 100)));
                 keys.into_iter().map(|key| (key, self.draw_call(key), 0)).collect()
             }
-            Work::Each(call) => keys
-                .filter(|key| {
-                    if call == Call::Increment {
-                        self.keys[*key].kind == Kind::Counter
-                    } else {
-                        self.keys[*key].expires()
-                    }
-                })
-                .map(|key| (key, call, 0))
-                .collect(),
+            Work::Each(call) => {
+                let is_meant = |key: &Key| {
+                    if call == Call::Increment { key.kind == Kind::Counter } else { key.expires() }
+                };
+                keys.filter(|key| is_meant(&self.keys[*key])).map(|key| (key, call, 0)).collect()
+            }
             _ => return self.work_in_one_step(work, via).await,
         };
         self.call(requests, nodes, Steps::Each).await;
@@ -154,12 +150,9 @@ impl<'a> Clients<'a> {
                 let reads =
                     ordinary.iter().map(|key| self.keys[*key].line((Call::Read, 0), &mut self.rng)).collect();
                 for (entry, output) in self.send(via, "CL ONE", reads).await {
-                    if work == Work::Recall
-                        && !matches!(answer(Call::Read, &output), Answer::Done(found) if !found.is_empty())
-                    {
-                        self.world.object("popular keys stay", entry.line());
-                    }
-                    self.world.journal.record(entry);
+                    self.world
+                        .journal
+                        .add(entry, Event::Popular(answer(Call::Read, &output), work == Work::Recall));
                 }
             }
             Work::Purge(percent) | Work::Churn(percent, _) => {

@@ -11,7 +11,7 @@ use crate::{
     timeline::Entry,
     workload::{
         queues::text,
-        resp::{Endpoint, Failure, Timeout, entry},
+        resp::{Failure, Timeout},
     },
     world::evictions,
 };
@@ -194,13 +194,6 @@ impl Clients<'_> {
     /// Returns each reply with its entry for the timeline.
     pub(super) async fn send(&self, via: usize, setup: &str, lines: Vec<String>) -> Replies {
         let (journal, timeout) = (&self.world.journal, Timeout::Each(3 * self.world.options.request_timeout));
-        let (endpoint, from) = (Endpoint::with(self.world.cluster.resp_address(via), setup), journal.now());
-        let replies =
-            if lines.is_empty() { Vec::new() } else { self.redis.pipeline(endpoint, &lines, timeout).await };
-        lines
-            .iter()
-            .zip(replies)
-            .map(|(line, reply)| (entry(via, line, from..journal.now(), &reply), reply))
-            .collect()
+        self.redis.timed(journal, (via, setup), &lines, timeout).await
     }
 }

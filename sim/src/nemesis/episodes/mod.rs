@@ -12,7 +12,6 @@ pub(crate) use members::start_late_founders;
 pub(crate) use regions::RegionFaults;
 
 use crate::{
-    journal::OpenIncident,
     judges::Event,
     plan::Episode,
     workload::sessions::{Clients, Work},
@@ -31,7 +30,8 @@ struct Stage<'a> {
     rng: StdRng,
     /// The machines that no node has had.
     unused: Range<usize>,
-    away: BTreeMap<usize, (Outage, OpenIncident)>,
+    /// With the number of each incident.
+    away: BTreeMap<usize, (Outage, usize)>,
     /// The percentage of the first memory with which nodes return, if that changes.
     memory: Option<u64>,
 }
@@ -133,6 +133,10 @@ impl Stage<'_> {
         let mut members = self.world.members();
         members.shuffle(&mut self.rng);
         members
+    }
+
+    fn copies(&self) -> usize {
+        self.world.options.replicas
     }
 
     fn machine(&mut self) -> usize {

@@ -4,7 +4,10 @@ use super::Stage;
 use crate::{
     cluster::{Tenant, until},
     fault::Step,
-    judges::honesty::{DETECTION, EXEMPT},
+    judges::{
+        honesty::{DETECTION, EXEMPT},
+        progress::Role,
+    },
     plan::{Names, pick},
     workload::sessions::Work,
     world::World,
@@ -36,7 +39,7 @@ pub(crate) async fn start_late_founders(world: &World) {
 impl Stage<'_> {
     /// The members of one zone die for good, as far as they are a minority.
     pub(super) async fn lost_zone(&mut self) {
-        self.grow_to(self.world.options.replicas + 2).await;
+        self.grow_to(self.copies() + 2).await;
         let (world, members) = (self.world, self.members());
         let zone = members
             .iter()
@@ -48,11 +51,11 @@ impl Stage<'_> {
 
     /// Two members die together, or stay among themselves until they are cut off. Every key has a copy elsewhere, so none may be lost.
     pub(super) async fn lose_pair(&mut self, stays_alive: bool) {
-        self.grow_to(self.world.options.replicas + 2).await;
+        self.grow_to(self.copies() + 2).await;
         let (world, pair) = (self.world, self.members()[..2].to_vec());
         for &machine in pair.iter().filter(|_| stays_alive && world.plan.shape.accept_loss) {
             // Their leases then outlast the grace of the others.
-            world.fault_begins();
+            world.fault_begins(&[machine]);
             let mut tenant = world.stop(machine).await;
             (tenant.config.dead_node_grace, tenant.start.accept_loss) = (3 * PATIENCE, false);
             world.start(machine, tenant);
@@ -60,10 +63,10 @@ impl Stage<'_> {
         }
         world.quieten().await;
         world.await_settled_writes().await;
-        world.fault_begins();
+        world.fault_begins(&pair);
         if stays_alive {
             world.journal.begin_fault("pair", &format!("machines {pair:?} are cut off"));
-            world.set_links(&pair, true);
+            world.cluster.apply(world.cluster.isolation(&pair));
             pair.iter().for_each(|machine| world.cluster.tenant(*machine).region = None);
             world.settle(false).await;
             // The others have settled, but the pair is still cut off.
@@ -83,14 +86,14 @@ impl Stage<'_> {
         let (world, mut stayers) = (self.world, self.members());
         let leavers =
             stayers.split_off(stayers.len() - pick(&mut self.rng, &[0, 1, 2, 2, 2]).min(stayers.len() - 2));
-        let least =
-            self.world.options.replicas.saturating_sub(stayers.len()).max(usize::from(leavers.is_empty()));
+        let least = self.copies().saturating_sub(stayers.len()).max(usize::from(leavers.is_empty()));
         let count = least.max(pick(&mut self.rng, &[0, 0, 1, 2]));
         let mut joiners = Vec::new();
         for index in 0..count.max(leavers.len()) {
             let replaced = leavers.get(index).filter(|_| index < count && self.rng.random_ratio(1, 3));
             match leavers.get(index) {
-                Some(leaver) if replaced.is_some() => world.release(*leaver),
+                // Its successor may die before it has replaced it.
+                Some(leaver) if replaced.is_some() => world.cluster.tenant(*leaver).role = Role::Any,
                 Some(leaver) => world.tell_to_leave(*leaver),
                 None => {}
             }
@@ -136,9 +139,7 @@ impl Stage<'_> {
         for machine in all {
             victims.push(machine);
             let left = |nodes: &[usize]| nodes.iter().filter(|it| !victims.contains(it)).count();
-            if victims.len() > most.min(left(stayers) - 1)
-                || left(stayers) + left(joiners) < self.world.options.replicas
-            {
+            if victims.len() > most.min(left(stayers) - 1) || left(stayers) + left(joiners) < self.copies() {
                 victims.pop();
             }
         }
@@ -181,7 +182,7 @@ impl Stage<'_> {
         self.clients.work(Work::Calls(70), &side).await;
         match self.rng.random_range(0..6) {
             0 => _ = self.arrive(None),
-            1 if rest.len() >= self.world.options.replicas && rest.len() > side.len() => {
+            1 if rest.len() >= self.copies() && rest.len() > side.len() => {
                 sleep(DETECTION).await;
                 world.give_up(world.ids(&side), rest[0]).await;
             }
@@ -208,7 +209,7 @@ impl Stage<'_> {
             self.wait(0..2_000).await;
         }
         self.meanwhile(0..14_000).await;
-        let (are_too_few, mut successor) = (members.len() - dead.len() < self.world.options.replicas, None);
+        let (are_too_few, mut successor) = (members.len() - dead.len() < self.copies(), None);
         for (machine, tenant) in dead {
             if are_too_few || self.rng.random() {
                 let replaces = self.rng.random_ratio(2, 3);
@@ -280,7 +281,7 @@ impl Stage<'_> {
         let stopped = match self.stop_if_safe(members[1], Duration::ZERO).await {
             Some(tenant) => tenant,
             None => {
-                world.fault_begins();
+                world.fault_begins(&members[1..2]);
                 let tenant = world.stop(members[1]).await;
                 sleep(DETECTION).await;
                 self.clients.work(Work::Calls(50), &world.cluster.up()).await;
@@ -295,7 +296,7 @@ impl Stage<'_> {
     pub(super) async fn rollback(&mut self) {
         let (world, machine) = (self.world, self.members()[0]);
         let image = if self.rng.random_ratio(3, 4) {
-            world.fault_begins();
+            world.fault_begins(&[machine]);
             let tenant = world.stop(machine).await;
             let image = tenant.directory.image();
             world.start(machine, tenant);
@@ -320,8 +321,8 @@ impl Stage<'_> {
     /// Nodes start from copies of the members' disks, at other addresses.
     pub(super) async fn clones(&mut self) {
         let (world, mut originals) = (self.world, self.members());
-        originals
-            .truncate(pick(&mut self.rng, &[1, self.world.options.replicas, self.world.options.replicas]));
+        let copies = self.copies();
+        originals.truncate(pick(&mut self.rng, &[1, copies, copies]));
         let machines = Vec::from_iter(originals.iter().map(|_| self.machine()));
         let has_own_seeds = machines.len() > 1 || self.rng.random();
         for (original, machine) in originals.iter().zip(&machines) {
@@ -345,7 +346,7 @@ impl Stage<'_> {
     /// A node of a second cluster starts at the address of a dead member. The clusters may use the same names.
     pub(super) async fn neighbours(&mut self) {
         let (world, members) = (self.world, self.members());
-        let machines = Vec::from_iter((0..self.world.options.replicas).map(|_| self.machine()));
+        let machines = Vec::from_iter((0..self.copies()).map(|_| self.machine()));
         let names = if self.rng.random() && world.plan.shape.names != Names::Addresses {
             &members
         } else {
@@ -367,7 +368,8 @@ impl Stage<'_> {
         self.wait(1_000..3_000).await;
         self.clients.write_astray(address).await;
         self.meanwhile(0..3_000).await;
-        world.check_apart(&machines);
+        world.check_apart(&machines, &world.cluster.up());
+        world.check_apart(&world.cluster.up(), &machines);
         machines.into_iter().chain([address]).for_each(|machine| drop(world.switch_off(machine)));
         world.start(address, dead);
         world.state.lock().is_quiet = false;

@@ -2,8 +2,8 @@
 
 use super::Stage;
 use crate::{
-    cluster::{Order, REGIONS},
-    fault::{self, How, Quirk::SlowOwner},
+    cluster::{Order, REGIONS, until},
+    fault::{self, Quirk::SlowOwner, apart, cuts, undone},
     judges::{Event, regions::Event::Wiped},
     regions::{Plan, Step},
     world::World,
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// More than a quarter of the timeout of scripts.
-const STALL: How = How::Slow(Duration::from_millis(150));
+const STALL_MS: u64 = 150;
 const QUIRKS: [&str; 3] = ["copies lost", "late copies", "slow region"];
 
 pub(crate) struct RegionFaults<'a> {
@@ -27,14 +27,9 @@ impl Stage<'_> {
         let mut plan = Plan { regions: self.world.plan.shape.regions.clone(), nodes: 3, steps: Vec::new() };
         plan.add_fault(&mut self.rng);
         let mut faults = RegionFaults::new(self.world);
-        for (region, step) in plan
-            .steps
-            .into_iter()
-            .filter(|(_, it)| !matches!(it, Step::Call(..) | Step::Wait(_) | Step::Flush))
-        {
-            let is_of_nodes =
-                matches!(step, Step::Kill(_) | Step::Stop(_) | Step::Wipe | Step::Stall(_) | Step::Start);
-            faults.take(if is_of_nodes { 1 } else { region }, step).await;
+        plan.steps.retain(|(_, it)| !matches!(it, Step::Call(..) | Step::Wait(_) | Step::Flush));
+        for (region, step) in plan.steps {
+            faults.take(if is_of_nodes(step) { 1 } else { region }, step).await;
             self.meanwhile(0..4_000).await;
         }
         faults.end().await;
@@ -50,7 +45,7 @@ impl<'a> RegionFaults<'a> {
         let (world @ World { cluster, journal, .. }, name) = (self.world, REGIONS[region]);
         let (nodes, regions) = (cluster.region(region), world.plan.shape.regions.len());
         let subject = match step {
-            Step::Kill(_) | Step::Stop(_) | Step::Wipe | Step::Stall(_) | Step::Start => {
+            _ if is_of_nodes(step) => {
                 format!("nodes of {name}")
             }
             Step::Rejoin(_) => {
@@ -64,13 +59,11 @@ impl<'a> RegionFaults<'a> {
             _ => journal.begin_fault(&subject, &format!("{name}: {step:?}")),
         }
         match step {
-            Step::CutOneWay => self.set_line(region, (region + 1) % regions, true),
+            Step::CutOneWay => cluster.apply(cuts(&nodes, &cluster.region((region + 1) % regions))),
             Step::Cut | Step::Mend => {
                 QUIRKS.iter().for_each(|quirk| hooks::disarm(quirk, name));
-                for other in (0..regions).filter(|other| *other != region) {
-                    self.set_line(region, other, step == Step::Cut);
-                    self.set_line(other, region, step == Step::Cut);
-                }
+                let cuts = apart(&nodes, &Vec::from_iter((0..regions).flat_map(|it| cluster.region(it))));
+                cluster.apply(if step == Step::Cut { cuts } else { undone(&cuts) });
             }
             Step::LoseCopies(percent) => hooks::arm(QUIRKS[0], name, Quirk::Percent(percent)),
             Step::DelayCopies(ms) => hooks::arm(QUIRKS[1], name, Quirk::Slow(Duration::from_millis(ms))),
@@ -81,9 +74,7 @@ impl<'a> RegionFaults<'a> {
                 nodes.into_iter().for_each(|node| cluster.apply(fault::Step::Kill(node)));
                 journal.add_since(journal.now(), Event::Region(Wiped(region)));
             }
-            Step::Stall(node) => {
-                cluster.apply(fault::Step::Misbehave { node: nodes[node], quirk: SlowOwner, how: STALL })
-            }
+            Step::Stall(node) => cluster.apply(fault::Step::slow(nodes[node], STALL_MS)),
             Step::Start => {
                 for &node in &nodes {
                     cluster.apply(fault::Step::Behave { node, quirk: SlowOwner });
@@ -91,11 +82,7 @@ impl<'a> RegionFaults<'a> {
                         cluster.apply(fault::Step::Start(node));
                     }
                 }
-                if !crate::cluster::until(world.patience(), || {
-                    cluster.unready().iter().all(|it| !nodes.contains(it))
-                })
-                .await
-                {
+                if !until(world.patience(), || cluster.unready().iter().all(|it| !nodes.contains(it))).await {
                     world.object("recovery", format!("region {region} is not ready"));
                 }
             }
@@ -123,15 +110,8 @@ impl<'a> RegionFaults<'a> {
     async fn await_rejoin(&mut self) {
         futures::future::join_all(self.rejoining.take()).await;
     }
+}
 
-    fn set_line(&self, from: usize, to: usize, is_cut: bool) {
-        let cluster = &self.world.cluster;
-        for (from, to) in fault::links(&cluster.region(from), &cluster.region(to)) {
-            cluster.apply(if is_cut {
-                fault::Step::Cut { from, to }
-            } else {
-                fault::Step::Mend { from, to }
-            });
-        }
-    }
+fn is_of_nodes(step: Step) -> bool {
+    matches!(step, Step::Kill(_) | Step::Stop(_) | Step::Wipe | Step::Stall(_) | Step::Start)
 }

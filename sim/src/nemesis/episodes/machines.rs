@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Tenant, gossip_address},
-    fault::{Step, links},
+    fault::{Step, undone},
     judges::{Event, progress::Role},
     world::World,
 };
@@ -72,7 +72,7 @@ impl World {
     /// Switches a member off, which is a fault and costs its memory. It may have left already.
     pub(super) fn crash(&self, machine: usize) -> Option<Tenant> {
         self.forfeit([self.ids(&[machine]).pop()?]);
-        self.fault_begins();
+        self.fault_begins(&[machine]);
         Some(self.switch_off(machine))
     }
 
@@ -96,35 +96,27 @@ impl World {
         });
     }
 
-    /// A newcomer is to replace this node, and may die before it has.
-    pub(super) fn release(&self, machine: usize) {
-        self.cluster.tenant(machine).role = Role::Any;
-    }
-
     /// Freezes these machines, or cuts them off from all others. The others cannot tell one from the other.
     pub(super) fn silence(&self, side: &[usize], freezes: bool) {
-        self.journal.begin_fault(
-            "silence",
-            &format!("machines {side:?} are {}", if freezes { "frozen" } else { "cut off" }),
-        );
-        self.fault_begins();
+        let (how, steps) = match freezes {
+            true => ("frozen", side.iter().copied().map(Step::Pause).collect()),
+            false => ("cut off", self.cluster.isolation(side)),
+        };
+        self.journal.begin_fault("silence", &format!("machines {side:?} are {how}"));
+        self.fault_begins(side);
         self.note_absence(side);
-        if freezes {
-            side.iter().for_each(|it| self.cluster.apply(Step::Pause(*it)))
-        } else {
-            self.set_links(side, true)
-        }
+        self.cluster.apply(steps);
     }
 
     pub(super) fn end_silence(&self, side: &[usize]) {
         self.journal.end_faults("silence");
         side.iter().for_each(|machine| self.cluster.apply(Step::Resume(*machine)));
-        self.set_links(side, false);
+        self.cluster.apply(undone(&self.cluster.isolation(side)));
     }
 
-    pub(super) fn fault_begins(&self) {
+    pub(super) fn fault_begins(&self, machines: &[usize]) {
         self.state.lock().is_troubled = true;
-        self.journal.add_since(self.journal.now(), Event::Silence);
+        self.journal.add_since(self.journal.now(), Event::Silence(machines.to_vec()));
     }
 
     /// The others may remove these nodes. With `accept_loss`, that gives up their memories.
@@ -140,7 +132,7 @@ impl World {
         self.journal.begin_fault(node.as_str(), &format!("{node} takes no connections"));
         hooks::arm(UNREACHABLE, node.as_str(), Quirk::Percent(100));
         if let Some(machine) = self.cluster.nodes().into_iter().find(|it| self.cluster.id(*it) == *node) {
-            self.fault_begins();
+            self.fault_begins(&[machine]);
             self.cluster.tenant(machine).note_absence();
             self.cluster.up().into_iter().for_each(|any| self.cluster.apply(Step::BreakStreams(any)));
         }
@@ -153,36 +145,18 @@ impl World {
 
     /// The names of the nodes that are still on these machines.
     pub(super) fn ids(&self, machines: &[usize]) -> Vec<NodeId> {
-        self.cluster
-            .nodes()
-            .into_iter()
-            .filter(|it| machines.contains(it))
-            .map(|it| self.cluster.id(it))
-            .collect()
+        let present = self.cluster.nodes().into_iter().filter(|it| machines.contains(it));
+        present.map(|it| self.cluster.id(it)).collect()
     }
 
-    /// Objects if a node of the cluster knows of a node on the machines of another cluster, or the other way round.
-    pub(super) fn check_apart(&self, strangers: &[usize]) {
-        let ours = self.cluster.up();
-        for (listener, other) in [links(&ours, strangers), links(strangers, &ours)].concat() {
-            let (view, address) = (
-                self.cluster.node(listener).map(|it| it.local().cluster.view()),
-                gossip_address(other).to_string(),
-            );
-            if view.is_some_and(|view| view.nodes().values().any(|it| it.addresses.gossip == address)) {
-                return self.object(
-                    "clusters stay apart",
-                    format!("machine {listener} knows of a node at {address}"),
-                );
+    /// Objects if one of the `listeners` knows of a node on the machines of another cluster.
+    pub(super) fn check_apart(&self, listeners: &[usize], others: &[usize]) {
+        let others = Vec::from_iter(others.iter().map(|other| gossip_address(*other).to_string()));
+        for view in listeners.iter().filter_map(|it| Some(self.cluster.node(*it)?.local().cluster.view())) {
+            for known in view.nodes().values().map(|it| &it.addresses.gossip).filter(|it| others.contains(it))
+            {
+                self.object("clusters stay apart", format!("{} knows of a node at {known}", view.me()));
             }
-        }
-    }
-
-    /// Cuts or mends the links between these machines and all others.
-    pub(super) fn set_links(&self, side: &[usize], are_cut: bool) {
-        let others = Vec::from_iter((0..self.cluster.size()).filter(|other| !side.contains(other)));
-        for (from, to) in [links(side, &others), links(&others, side)].concat() {
-            self.cluster.apply(if are_cut { Step::Cut { from, to } } else { Step::Mend { from, to } });
         }
     }
 }

@@ -3,9 +3,8 @@
 use super::Stage;
 use crate::{
     cluster::until,
-    fault::{FaultKind, How, Quirk::SlowOwner, Step},
+    fault::{FaultKind, Quirk::SlowOwner, Step, undone},
     judges::Event,
-    nemesis::settled,
     plan::pick,
     workload::{queues, sessions::Work},
 };
@@ -98,7 +97,7 @@ impl Stage<'_> {
         self.clients.work(Work::Populate, &[node]).await;
         let (host, from) = (world.cluster.host(node).id(), world.journal.now());
         world.journal.begin_fault("silence", &format!("machine {node} gets no packet"));
-        world.fault_begins();
+        world.fault_begins(&[node]);
         world.note_absence(&[node]);
         // Its own packets still leave. The simulator would refuse its dials otherwise, and it would take its peers for dead.
         if freezes {
@@ -161,19 +160,16 @@ impl Stage<'_> {
             Outage::Stopped | Outage::Killed => FaultKind::Restart,
             Outage::Slow => FaultKind::SlowOwner,
         };
-        self.away.insert(node, (outage, world.journal.begin_incident(kind, vec![node])));
+        self.away.insert(node, (outage, world.journal.begin_incident(kind, &[node])));
         world.note_absence(&[node]);
         match outage {
             Outage::Paused => cluster.apply(Step::Pause(node)),
-            Outage::Isolated => world.set_links(&[node], true),
+            Outage::Isolated => cluster.apply(cluster.isolation(&[node])),
             Outage::Unreachable => world.block_port(&cluster.id(node)),
             Outage::Killed => cluster.apply(Step::Kill(node)),
             Outage::Stopped if cluster.stop(node).await => {}
             Outage::Stopped => world.abort("orderly stop", format!("node {node} left no snapshot")).await,
-            Outage::Slow => {
-                let how = How::Slow(Duration::from_millis(self.rng.random_range(20..1_500)));
-                cluster.apply(Step::Misbehave { node, quirk: SlowOwner, how });
-            }
+            Outage::Slow => cluster.apply(Step::slow(node, self.rng.random_range(20..1_500))),
         }
     }
 
@@ -182,7 +178,7 @@ impl Stage<'_> {
         let Some((outage, incident)) = self.away.remove(&node) else { return };
         match outage {
             Outage::Paused => cluster.apply(Step::Resume(node)),
-            Outage::Isolated => world.set_links(&[node], false),
+            Outage::Isolated => cluster.apply(undone(&cluster.isolation(&[node]))),
             Outage::Unreachable => world.open_port(&cluster.id(node)),
             Outage::Slow => cluster.apply(Step::Behave { node, quirk: SlowOwner }),
             Outage::Killed | Outage::Stopped => {
@@ -201,7 +197,6 @@ impl Stage<'_> {
                 }
             }
         }
-        world.journal.undo_incident(&incident);
-        world.journal.end_incident(&incident, settled(incident.kind, incident.from, world.journal.now()));
+        world.journal.undo_incident(incident);
     }
 }

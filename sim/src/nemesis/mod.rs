@@ -1,27 +1,25 @@
 //! Injects faults, one after the other, until told to stop; what it began it always undoes.
 
 mod atomic;
+pub(crate) mod episodes;
 
 use crate::{
     SimCluster,
     content::KeyId,
     fault::{Fault, FaultKind, Scene, Step},
-    history::SimTime,
+    history::NEVER,
     options::Options,
     plan::{Load, pick},
+    workload::Loads,
     world::World,
 };
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::hooks;
 use std::{iter, mem, sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::time::sleep;
 
 /// How long nodes may take to become ready again before no further fault is added.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// Streams that were cut are tried again after as long as they were cut, but at least this often.
-const RETRY_MAX: Duration = Duration::from_secs(10);
-/// How long the packets take that the simulator chooses to delay.
-const SPIKE_MAX: Duration = Duration::from_secs(5);
 /// How often a fault is drawn in the hope that it hits an owner.
 const REDRAWS: usize = 8;
 
@@ -33,18 +31,12 @@ struct Nemesis {
     world: Arc<World>,
     /// What takes the steps.
     cluster: SimCluster,
-    /// Turns true when it must stop.
-    stop: watch::Receiver<bool>,
 }
 
-/// Begins the scripted faults, or the drawn ones. Those strike in several lanes at once.
-pub(crate) fn start(cluster: &SimCluster) {
+/// Begins the scripted faults, or the drawn ones. Those strike in several lanes at once. The lane of episodes makes calls, so it joins the `loads`.
+pub(crate) fn start(cluster: &SimCluster, loads: &mut Loads) {
     let world @ World { plan, .. } = &*cluster.0.world;
-    let nemesis = || Nemesis {
-        world: cluster.0.world.clone(),
-        cluster: cluster.clone(),
-        stop: cluster.0.stop.subscribe(),
-    };
+    let nemesis = || Nemesis { world: cluster.0.world.clone(), cluster: cluster.clone() };
     let (weather, others): (Vec<FaultKind>, Vec<_>) =
         world.options.faults.iter().partition(|it| it.is_weather());
     let (members, trouble) = others.into_iter().partition(|kind| kind.is_change());
@@ -58,17 +50,20 @@ pub(crate) fn start(cluster: &SimCluster) {
         lanes.extend((!world.options.faults.is_empty()).then(|| tokio::spawn(nemesis().disturb_rounds())));
     }
     *cluster.0.lanes.lock() = lanes;
+    if !plan.episodes.is_empty() {
+        loads.add(&cluster.0.world, episodes::run);
+    }
 }
 
 impl Nemesis {
     /// Injects faults drawn from the stream named `lane` until told to stop.
-    async fn run(mut self, lane: &'static str, kinds: Vec<FaultKind>) {
+    async fn run(self, lane: &'static str, kinds: Vec<FaultKind>) {
         let world = self.world.clone();
         let mut rng = self.world.options.stream(lane);
         // Most nodes own none of a few hot keys, and the run may end after two faults. So the first must hit an owner.
         let mut redraws = if self.world.options.is_hot() { REDRAWS } else { 0 };
         while let Some(kind) = kinds.choose(&mut rng).copied() {
-            self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
+            self.unless_stopped(sleep(gap(&mut rng, self.world.options.fault_gap))).await;
             let costs_no_node = kind.is_weather() || !(kind.takes_nodes_out() || kind.is_change());
             let _beside_others = tokio::select! {
                 biased;
@@ -100,7 +95,7 @@ impl Nemesis {
                 hint_window: hint_window.min(LONGEST_WINDOW),
                 patience: patience.min(LONGEST_WINDOW),
             };
-            let owners = self.world.cluster.owners().remove(&key).unwrap_or_default();
+            let owners = world.cluster.owners_of(&key.to_key());
             let mut drawn = iter::repeat_with(|| Fault::draw(kind, &mut rng, nodes.clone(), &scene));
             let aimed = drawn
                 .by_ref()
@@ -113,22 +108,22 @@ impl Nemesis {
             // Without room for the keys that the policy spares, no change of members and no rebuild ends.
             let helped = world.clone();
             let help = tokio::spawn(async move {
-                tokio::time::sleep(LONGEST_WINDOW).await;
+                sleep(LONGEST_WINDOW).await;
                 helped.add_memory(helped.cluster.nodes());
             });
             self.inject(fault, key).await;
             help.abort();
             // Memory may be lost on one node at a time only.
-            if !kind.is_weather() && !kind.is_change() && !self.await_ready(RECOVERY).await {
+            if !kind.is_weather() && !kind.is_change() && !self.await_ready().await {
                 return;
             }
         }
     }
 
     /// Injects these faults, one after the other.
-    async fn follow(mut self, script: Vec<Fault>) {
+    async fn follow(self, script: Vec<Fault>) {
         for fault in script {
-            if *self.stop.borrow() {
+            if *self.cluster.0.stop.borrow() {
                 return;
             }
             self.inject(fault, KeyId(0)).await;
@@ -136,8 +131,8 @@ impl Nemesis {
         self.cluster.0.callers.all_answered().await;
     }
 
-    async fn inject(&mut self, fault: Fault, key: KeyId) {
-        let incident = self.world.journal.begin_incident(fault.kind, fault.nodes.clone());
+    async fn inject(&self, fault: Fault, key: KeyId) {
+        let incident = self.world.journal.begin_incident(fault.kind, &fault.nodes);
         self.world.journal.trace(&format!("{fault:?}"));
         tracing::info!(kind = %fault.kind, nodes = ?fault.nodes, "fault");
         if fault.kind.takes_nodes_out() || fault.kind.is_change() {
@@ -148,7 +143,7 @@ impl Nemesis {
         for step in fault.steps {
             self.extend_to_leaders(step);
             match step {
-                Step::Wait(_) | Step::AwaitCrash(_) => self.unless_stopped(step).await,
+                Step::Wait(_) | Step::AwaitCrash(_) => self.unless_stopped(self.cluster.apply(step)).await,
                 Step::Kill(node) | Step::Stop(node) if !ready => spared.push(node),
                 Step::Start(node) if spared.contains(&node) => {}
                 // Not even to stop are these cut short. If one fails, no other node may lose its memory now.
@@ -157,59 +152,37 @@ impl Nemesis {
                 step => drop(self.cluster.0.take_on(key, step).await),
             }
         }
-        let undone = self.world.journal.now();
-        self.world.journal.undo_incident(&incident);
-        if fault.kind.takes_nodes_out() && self.await_ready(RECOVERY).await && fault.kind == FaultKind::Pause
-        {
+        let settled = self.world.journal.undo_incident(incident);
+        self.world.journal.end_incident(incident, NEVER);
+        if fault.kind.takes_nodes_out() && self.await_ready().await && fault.kind == FaultKind::Pause {
             hooks::sometimes("paused node returned");
         }
-        let to = self.world.journal.now().max(settled(fault.kind, incident.from, undone));
-        self.world.journal.end_incident(&incident, to);
+        self.world.journal.end_incident(incident, self.world.journal.now().max(settled));
     }
 
     fn is_done(&self, lane: &str) -> bool {
-        *self.stop.borrow() || self.world.journal.steps.has_more(lane) == Some(false)
+        *self.cluster.0.stop.borrow() || self.world.journal.steps.has_more(lane) == Some(false)
     }
 
     /// Returns whether to inject the next fault, when it is time to.
-    async fn admits(&mut self, lane: &str) -> bool {
+    async fn admits(&self, lane: &str) -> bool {
+        self.unless_stopped(self.world.journal.steps.fault(lane)).await
+    }
+
+    async fn unless_stopped<T: Default>(&self, work: impl Future<Output = T>) -> T {
+        let mut stop = self.cluster.0.stop.subscribe();
         tokio::select! {
             biased;
-            _ = self.stop.wait_for(|stop| *stop) => false,
-            passes = self.world.journal.steps.fault(lane) => passes,
+            _ = stop.wait_for(|stop| *stop) => T::default(),
+            done = Box::pin(work) => done,
         }
     }
 
-    /// Lets time pass, unless it is time to stop.
-    async fn wait(&mut self, duration: Duration) {
-        self.unless_stopped(Step::Wait(duration)).await;
-    }
-
-    async fn unless_stopped(&mut self, step: Step) {
-        tokio::select! {
-            biased;
-            _ = self.stop.wait_for(|stop| *stop) => {}
-            () = self.cluster.apply(step) => {}
-        }
-    }
-
-    async fn await_ready(&mut self, limit: Duration) -> bool {
-        tokio::select! {
-            biased;
-            _ = self.stop.wait_for(|stop| *stop) => false,
-            ready = self.world.cluster.await_ready(limit) => ready,
-        }
+    async fn await_ready(&self) -> bool {
+        self.unless_stopped(self.world.cluster.await_ready(RECOVERY)).await
     }
 }
 
 fn gap(rng: &mut StdRng, mean: Duration) -> Duration {
     rng.random_range(Duration::ZERO..=mean * 2)
-}
-
-/// When what a fault held back has arrived, or has certainly been tried again.
-pub(crate) fn settled(kind: FaultKind, from: SimTime, undone: SimTime) -> SimTime {
-    if kind == FaultKind::Spikes {
-        return undone.plus(SPIKE_MAX);
-    }
-    undone.plus(Duration::from_micros(undone.0 - from.0).min(RETRY_MAX))
 }
