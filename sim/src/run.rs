@@ -121,14 +121,12 @@ impl Phases {
         if let Err(why) = self.cluster.0.await_health().await {
             world.object("recovery", why);
         }
+        world.end_losses();
         if !world.options.rounds_alone {
             _ = machine(world.options.clients + 1).spawn(workload::read_all_owners(world.clone())).await;
         }
         let agreement = async || {
-            let is_done = |mut now: Snapshot| {
-                now.owners.retain(|key, _| world.forfeited(Some(&key.to_string())).is_none());
-                (evicts || now.agrees()) && now.has_settled_beyond(&at_heal)
-            };
+            let is_done = |now: Snapshot| (evicts || now.agrees()) && now.has_settled_beyond(&at_heal);
             while !is_done(snapshot()) {
                 sleep(CONVERGENCE_POLL).await;
             }
@@ -175,10 +173,6 @@ impl Phases {
             ..world.journal.evidence(&world.options)
         };
         evidence.history.epoch = world.cluster.epoch;
-        if world.plan.spares(false) {
-            // Such a node may use its reserve: a quarter, and 1 MiB more for the edits that reads decide.
-            evidence.peaks.values_mut().for_each(|peak| peak.max_bytes += peak.max_bytes / 4 + (1 << 20));
-        }
         let history = world.journal.take_history();
         let run = Run {
             plan: &world.plan,

@@ -19,6 +19,7 @@ use shoal_proto::types::{NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -73,8 +74,8 @@ pub(crate) struct State {
     pub(crate) has_given_up: bool,
     /// Their memory has died or was given up, since the cluster has last settled.
     pub(crate) lost_nodes: BTreeSet<NodeId>,
-    /// Since when a quorum of their owners has been among those.
-    pub(crate) lost_vnodes: BTreeMap<Vnode, SimTime>,
+    /// From when a quorum of their owners was first among those, until that was last over.
+    pub(crate) lost_vnodes: BTreeMap<Vnode, Range<SimTime>>,
     /// The calls that faults have made.
     pub(crate) pressed: Vec<JoinHandle<()>>,
     numbers: u64,
@@ -195,11 +196,19 @@ impl World {
         state.has_evicted
     }
 
-    /// Since when this key has lost a quorum of its owners, or any key.
-    pub(crate) fn forfeited(&self, key: Option<&str>) -> Option<SimTime> {
+    /// While this key lacked the memory of a quorum of its owners, or any key did.
+    pub(crate) fn forfeited(&self, key: Option<&str>) -> Option<Range<SimTime>> {
         let lost = &self.state.lock().lost_vnodes;
         let of = |key: &str| lost.get(&ring::vnode_of_slot(ring::slot(key.as_bytes()), self.options.vnodes));
-        key.map_or(lost.values().min(), of).copied()
+        let any = || lost.values().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
+        key.map_or_else(any, |key| of(key).cloned())
+    }
+
+    /// All owners are ready again, so every promise holds for what is written from now on.
+    pub(crate) fn end_losses(&self) {
+        let mut state = self.state.lock();
+        state.lost_nodes.clear();
+        state.lost_vnodes.values_mut().for_each(|lost| lost.end = lost.end.min(self.journal.now()));
     }
 
     /// Whether all data belongs to the clients that can delete theirs.

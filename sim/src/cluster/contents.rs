@@ -13,17 +13,19 @@ use shoal_node::{RunningNode, limits};
 use shoal_proto::types::{Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The write that exhausts the reserve may exceed it by its own size. No load on a small memory has a larger one.
+const LAST_WRITE_BYTES: u64 = 80_000;
+
 impl Cluster {
-    /// What a node holds, if it runs.
+    /// What a node holds and may hold, if it runs.
     pub(crate) fn held(&self, node: usize) -> Option<Peak> {
-        let stats = self.node(node)?.info().stats();
+        let (stats, store) = self.node(node).map(|it| (it.info().stats(), it.local().store.clone()))?;
+        // Under any policy, guarded tombstones may have displaced all values. Only a held lock stays then.
+        let has_reserve = store.can_fill_up() || stats.entries <= 1;
+        let reserve = stats.max_bytes / 4 + 32 * stats.expiring + LAST_WRITE_BYTES;
+        let max_bytes = stats.max_bytes + if has_reserve { reserve } else { 0 };
         let max_hint_bytes = stats.max_bytes / limits::HINT_MEMORY_DIVISOR;
-        Some(Peak {
-            bytes: stats.bytes,
-            max_bytes: stats.max_bytes,
-            hint_bytes: stats.hint_bytes,
-            max_hint_bytes,
-        })
+        Some(Peak { bytes: stats.bytes, max_bytes, hint_bytes: stats.hint_bytes, max_hint_bytes })
     }
 
     /// For each owner of a key, the revision of the value that it would serve. Looking changes nothing.

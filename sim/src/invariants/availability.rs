@@ -15,13 +15,13 @@ pub(crate) const TOTAL: &str = "QUORUM operations succeeded";
 /// Share of QUORUM operations that succeed while no more owners are out than the level tolerates.
 const TOLERATED_FLOOR: f64 = 0.8;
 /// Share of all QUORUM operations that succeed, whatever is out.
-const TOTAL_FLOOR: f64 = 0.35;
+pub(crate) const TOTAL_FLOOR: f64 = 0.35;
 /// Share of QUORUM operations that are not told that too few owners can be asked, while enough are there.
 const ADMITTED_FLOOR: f64 = 0.98;
 /// How long after a fault nodes may take those that it hit to be away.
 const NOTICED: u64 = 1_000_000;
 /// Share of answered reads that find a value.
-const HIT_FLOOR: f64 = 0.1;
+pub(crate) const HIT_FLOOR: f64 = 0.1;
 /// Shares of fewer operations say nothing.
 const SAMPLE: u64 = 30;
 
@@ -35,7 +35,7 @@ pub struct Share {
 }
 
 impl Share {
-    fn of<'a>(operations: impl Iterator<Item = &'a Operation>, part: impl Fn(&Operation) -> bool) -> Self {
+    pub(crate) fn of<T>(operations: impl Iterator<Item = T>, part: impl Fn(T) -> bool) -> Self {
         operations.fold(Self::default(), |share, operation| Self {
             part: share.part + u64::from(part(operation)),
             whole: share.whole + 1,
@@ -98,7 +98,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 }
 
 /// The same of the outlines of atomic operations.
-pub(super) fn check_atomic(evidence: &Evidence, atomic: impl Iterator<Item = Operation>) -> Vec<Violation> {
+pub(crate) fn check_atomic(evidence: &Evidence, atomic: impl Iterator<Item = Operation>) -> Vec<Violation> {
     let tolerated: Vec<Operation> = atomic
         .filter(|operation| is_tolerated(evidence, operation, 0) && !lost_contact(evidence, operation))
         .collect();
@@ -115,7 +115,7 @@ fn lost_contact(evidence: &Evidence, operation: &Operation) -> bool {
         && matches!(&operation.answer, Answer::Failed { error, .. } if BROKEN.iter().any(|text| error.ends_with(text)))
 }
 
-fn below(floors: &[(&str, Share, f64)]) -> Vec<Violation> {
+pub(crate) fn below(floors: &[(&str, Share, f64)]) -> Vec<Violation> {
     let below = floors.iter().filter(|(_, share, floor)| share.whole >= SAMPLE && share.ratio() < *floor);
     below
         .map(|(what, Share { part, whole }, floor)| {

@@ -1,10 +1,11 @@
 //! Looks at every node again and again, to see how it is and how much it holds.
 
 use crate::{
-    cluster::{Cluster, RecordNumber},
+    cluster::{Cluster, RecordNumber, metric},
     evidence::{Change, Health, Peak, Tenure},
     history::SimTime,
     journal::Journal,
+    judges::Event,
 };
 use parking_lot::Mutex;
 use std::{
@@ -31,6 +32,8 @@ struct Sightings {
     peaks: BTreeMap<usize, Peak>,
     record: Option<RecordNumber>,
     looks: u64,
+    /// How many vnodes each node had given up when its health last changed.
+    given_up: BTreeMap<usize, u64>,
     /// The nodes that were beyond their limit at the last look.
     beyond: BTreeSet<usize>,
     tenures: Vec<Tenure>,
@@ -41,7 +44,7 @@ impl Watch {
     pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) {
         madsim::task::spawn(async move {
             loop {
-                journal.watch.0.lock().look(&cluster, journal.now());
+                journal.watch.0.lock().look(&cluster, &journal);
                 sleep(LOOK).await;
             }
         });
@@ -55,10 +58,20 @@ impl Watch {
 }
 
 impl Sightings {
-    fn look(&mut self, cluster: &Cluster, now: SimTime) {
+    fn look(&mut self, cluster: &Cluster, journal: &Journal) {
+        let now = journal.now();
         for (node, health) in (0..cluster.size()).map(|node| (node, cluster.health(node))) {
             if self.health.insert(node, health) != Some(health) {
+                let last = self.changes.iter().rfind(|it| it.node == node).map_or(now, |it| it.at);
                 self.changes.push(Change { at: now, node, to: health });
+                let running = cluster.node(node).filter(|_| cluster.nodes().contains(&node));
+                let given_up = running.map_or(0, |it| metric(&it, "shoal_rebuild_lost_vnodes_total"));
+                if given_up > self.given_up.insert(node, given_up).unwrap_or(0) {
+                    journal.add_since(
+                        SimTime(last.0.saturating_sub(LOOK.as_micros() as u64)),
+                        Event::GaveUp(node),
+                    );
+                }
             }
         }
         if let Some((record, owners)) = cluster.owners_unless(self.record) {
@@ -74,13 +87,14 @@ impl Sightings {
             } else if self.beyond.insert(node) {
                 held.bytes -= held.max_bytes / SLACK_PART;
             }
-            let peak = self.peaks.entry(node).or_default();
-            *peak = Peak {
-                bytes: peak.bytes.max(held.bytes),
-                hint_bytes: peak.hint_bytes.max(held.hint_bytes),
-                max_bytes: peak.max_bytes.max(held.max_bytes),
-                max_hint_bytes: peak.max_hint_bytes.max(held.max_hint_bytes),
-            };
+            // Limits change during a run, so the look counts that was nearest to its own.
+            let peak = self.peaks.entry(node).or_insert(held);
+            if held.bytes + peak.max_bytes > peak.bytes + held.max_bytes {
+                (peak.bytes, peak.max_bytes) = (held.bytes, held.max_bytes);
+            }
+            if held.hint_bytes + peak.max_hint_bytes > peak.hint_bytes + held.max_hint_bytes {
+                (peak.hint_bytes, peak.max_hint_bytes) = (held.hint_bytes, held.max_hint_bytes);
+            }
         }
     }
 }

@@ -40,16 +40,17 @@ pub(crate) struct Command {
 }
 
 impl Run<'_> {
-    /// The calls on each key, until it is forfeited.
-    pub(super) fn commands(&self) -> impl Iterator<Item = Vec<(&Entry, &Command)>> {
-        let mut keys = BTreeMap::<_, Vec<_>>::new();
-        for (entry, event) in self.history {
-            if let Event::Session(command) = event
-                && (self.forfeited)(entry.key.as_deref().filter(|_| !command.is_single_slot))
-                    .is_none_or(|since| entry.to < since)
-            {
-                keys.entry(&entry.key).or_default().push((entry, command));
-            }
+    /// The calls on each key, each with whether the key may have lost writes since the one before it began.
+    pub(super) fn commands(&self) -> impl Iterator<Item = Vec<(&Entry, &Command, bool)>> {
+        let mut keys = BTreeMap::<_, Vec<(&Entry, _, _)>>::new();
+        for (entry, command) in events!(self, Event::Session(command) => command) {
+            let calls = keys.entry(&entry.key).or_default();
+            let key = entry.key.as_deref().filter(|_| !command.is_single_slot);
+            calls.push((
+                entry,
+                command,
+                self.is_forfeited(key, calls.last().map_or(entry, |it| it.0).from, entry.to),
+            ));
         }
         keys.into_values()
     }
@@ -64,9 +65,12 @@ impl Run<'_> {
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
     let is_flushed = run.flushes();
-    let check_key = |calls: Vec<(&Entry, &Command)>| {
+    let check_key = |calls: Vec<(&Entry, &Command, bool)>| {
         let (mut expected, mut last) = (Expected::default(), SimTime(0));
-        calls.into_iter().filter(|(_, it)| !it.is_weak).find_map(|(entry, command)| {
+        calls.into_iter().filter(|(_, it, _)| !it.is_weak).find_map(|(entry, command, is_lost)| {
+            if is_lost {
+                expected.lose();
+            }
             let mut blackouts = events!(run, Event::Blackout(node) => *node == command.via);
             if command.answer == Answer::InDoubt
                 && blackouts.any(|(it, is_here)| is_here && it.from < entry.from && entry.to < it.to)
@@ -131,6 +135,8 @@ pub(crate) struct Expected {
     is_spared: bool,
     /// Any other may not be seen.
     elements: BTreeMap<u64, State>,
+    /// All that were ever stored.
+    past: BTreeSet<u64>,
     /// Those that take the place of all others.
     values: BTreeSet<u64>,
     pops_in_doubt: u32,
@@ -234,6 +240,12 @@ impl Expected {
         Ok(())
     }
 
+    /// Any write so far may be lost, and so may any removal.
+    fn lose(&mut self) {
+        self.count = 0;
+        self.elements.extend(self.past.iter().map(|element| (*element, State::Leaving)));
+    }
+
     fn doubt_all(&mut self) {
         self.count = 0;
         self.elements.extend(self.stored().into_iter().map(|other| (other, State::Leaving)));
@@ -244,6 +256,7 @@ impl Expected {
             self.clear();
         }
         self.elements.insert(element, State::Stored);
+        self.past.insert(element);
     }
 
     fn clear(&mut self) {

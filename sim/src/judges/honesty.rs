@@ -5,47 +5,49 @@
 
 use super::{Event, Run, elements::Call};
 use crate::{
-    invariants::{Violation, availability},
+    evidence::Incident,
+    fault::FaultKind::{BreakStreams, GossipCut, Loss},
+    invariants::{
+        Violation,
+        availability::{Share, below},
+    },
+    plan::Episode::ChangeOfCopies,
     timeline::{Entry, Fate},
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Within so long gossip notices that a node is silent.
 pub(crate) const DETECTION: Duration = Duration::from_secs(6);
 /// For so long after a fault the checks may be wrong. It is shorter, because a change of members that has lost its quorum is given up
 /// after about [`DETECTION`], and the checks have to be judged before that.
 pub(crate) const EXEMPT: Duration = Duration::from_millis(5_500);
-/// The percentage of those requests that succeeds even while messages are slow or lost, which no check sees.
-const FLOOR: usize = 70;
-/// Shares of fewer requests say nothing.
-const SAMPLE: usize = 200;
+/// The share of those requests that succeeds even while messages are slow or lost, which no check sees.
+const FLOOR: f64 = 0.7;
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let silences = Vec::from_iter(events!(run, Event::Silence(nodes) => nodes).map(|(it, _)| it.from..it.to));
-    let promised = Vec::from_iter(
-        events!(run, Event::Session(it) => it)
-            .filter(|(_, it)| it.had_quorum == [true; 2] && it.call != Call::List),
-    );
-    let failed = Vec::from_iter(
-        promised
-            .iter()
-            .map(|(call, _)| *call)
-            .filter(|it| it.fate != Fate::Done && !run.is_out_of_memory(&it.text)),
-    );
-    let is_excused = |call: &Entry| {
-        silences.iter().any(|it| it.start <= call.to && call.from < it.start.plus(EXEMPT))
-            || run.evidence.incidents.iter().any(|it| it.from <= call.to && call.from < it.to.plus(EXEMPT))
+    let mut outages = run.outages();
+    outages.retain(|it| it.kind.takes_nodes_out() || matches!(it.kind, Loss | BreakStreams | GossipCut));
+    let mut promised = Vec::from_iter(events!(run, Event::Session(it) => it));
+    promised.retain(|(call, it)| {
+        it.had_quorum == [true; 2] && it.call != Call::List && !run.is_out_of_memory(call)
+    });
+    let copies = if run.plan.episodes.contains(&ChangeOfCopies) { 1 } else { run.plan.options.replicas };
+    let is_excused = |call: &Entry, via: usize| {
+        let goes_on = |it: &&Incident| it.from <= call.to && call.from < it.to.plus(EXEMPT);
+        let faults = || outages.iter().filter(goes_on);
+        let out = BTreeSet::from_iter(faults().flat_map(|it| &it.nodes));
+        // A fault of fixed steps changes its course at times that the history lacks. That matters only beyond a minority of other nodes.
+        let is_unforeseen = faults().any(|it| run.evidence.incidents.contains(it))
+            && (out.contains(&via) || 2 * out.len() >= copies);
+        // In the simulator a lost packet breaks the client's connection, which no check sees.
+        let is_dropped = run.plan.options.weather.loss_percent > 0 && !call.text.contains("QUORUM");
+        is_unforeseen || is_dropped || faults().any(|it| call.from < it.from.plus(EXEMPT))
     };
-    // No check sees a lost packet or a bad disk.
-    let is_sound = run.plan.options.weather.loss_percent == 0 && run.plan.shape.flash.is_none();
-    let lie = failed.iter().find(|call| is_sound && !is_excused(call));
-    let (whole, part) = (promised.len(), promised.len() - failed.len());
-    let too_few = (whole >= SAMPLE && 100 * part < FLOOR * whole)
-        .then(|| Violation::new(availability::NAME, format!("{part} of {whole} calls were answered")));
-    lie.map(|call| run.blame("honesty", "the checks promise a quorum for all keys", call, None))
-        .into_iter()
-        .chain(too_few)
-        .collect()
+    let lie = promised.iter().find(|(call, it)| call.fate != Fate::Done && !is_excused(call, it.via));
+    let lie =
+        lie.map(|(call, _)| run.blame("honesty", "the checks promise a quorum for all keys", call, None));
+    let answered = Share::of(promised.iter(), |(call, _)| call.fate == Fate::Done);
+    lie.into_iter().chain(below(&[("calls with a promised quorum succeeded", answered, FLOOR)])).collect()
 }
 
 /// If all members pause together, they close no connection. Another region and an older release count as having run.

@@ -10,6 +10,7 @@ macro_rules! events {
     };
 }
 
+mod availability;
 pub(crate) mod elements;
 pub(crate) mod honesty;
 mod observers;
@@ -32,6 +33,7 @@ use crate::{
     transfers::Record,
 };
 use shoal_proto::types::Output;
+use std::ops::Range;
 
 /// Each judge with the number of its promises.
 const JUDGES: &[(Judge, usize)] = &[
@@ -43,6 +45,8 @@ const JUDGES: &[(Judge, usize)] = &[
     (versions::loads, leases::COUNT),
     (elements::check, 3),
     (observers::check, 2),
+    (availability::check, 4),
+    (availability::check_rebuilds, 1),
     (honesty::check, 2),
     (honesty::check_standstills, 1),
     (queues::check, 6),
@@ -77,6 +81,8 @@ pub(crate) enum Event {
     Silence(Vec<usize>),
     /// This node was frozen or without a network, for long enough to drop the requests that were sent to it meanwhile.
     Blackout(usize),
+    /// Since it was last ready, this node has given up waiting for the memory of a vnode.
+    GaveUp(usize),
     /// All nodes were frozen together.
     Standstill,
 }
@@ -90,9 +96,9 @@ pub(crate) struct Run<'a> {
     /// In the order in which the events ended.
     pub(crate) history: &'a [Fact],
     pub(crate) evidence: &'a Evidence,
-    /// Since when a key has no promise, because most of its owners have lost their memory or were given up. Without a key, since
-    /// when some key has none.
-    pub(crate) forfeited: &'a dyn Fn(Option<&str>) -> Option<SimTime>,
+    /// While a key may have lost its writes, because most of its owners had lost their memory or were given up. Without a key, while
+    /// some key may have.
+    pub(crate) forfeited: &'a dyn Fn(Option<&str>) -> Option<Range<SimTime>>,
 }
 
 impl Event {
@@ -122,8 +128,9 @@ impl Run<'_> {
         events!(self, Event::Finding(it) => it.clone()).map(|(_, it)| it).collect()
     }
 
-    fn is_forfeited(&self, key: &str) -> bool {
-        (self.forfeited)(Some(key)).is_some()
+    /// Whether a key may have lost writes between two times.
+    fn is_forfeited(&self, key: Option<&str>, from: SimTime, to: SimTime) -> bool {
+        (self.forfeited)(key).is_some_and(|lost| lost.start <= to && from <= lost.end)
     }
 
     /// Objects to the call `last`. Of the earlier calls on its key that have to do with `value`, it names the first and the last.

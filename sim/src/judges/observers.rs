@@ -19,9 +19,12 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
         && !plan.episodes.contains(&Episode::ChangeOfCopies)
         && plan.shape.regions.is_empty()
         && plan.options.old_nodes.is_empty();
-    let check_key = |calls: Vec<(&Entry, &Command)>| {
+    let check_key = |calls: Vec<(&Entry, &Command, bool)>| {
         let (mut was_everywhere, mut gone_since) = (false, None::<&Entry>);
-        for (entry, command) in calls {
+        for (entry, command, is_lost) in calls {
+            if is_lost {
+                (was_everywhere, gone_since) = (false, None);
+            }
             let Command { call, answer, is_calm, .. } = command;
             let has_missed = match (call, answer) {
                 (_, Answer::Refused) | (Call::Read | Call::List, Answer::InDoubt) => continue,

@@ -41,7 +41,8 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
     let returns_jobs = plan.shape.redelivers
         && plan.options.faults.is_empty()
         && plan.episodes.iter().all(|it| [Episode::BriefOutage, Episode::DeathAfterPop].contains(it));
-    let is_kept = |key: &&str| !run.is_forfeited(key) && (plan.spares(false) || !run.evidence.evicts);
+    let is_kept =
+        |key: &&str| (run.forfeited)(Some(key)).is_none() && (plan.spares(false) || !run.evidence.evicts);
     for (entry, event) in run.history {
         let super::Event::Queue(event) = *event else { continue };
         let (sent, mut verdict) = (entry.values.iter().map(|value| (*value, entry.fate)), Ok(()));

@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::{
+    history::SimTime,
     invariants::Violation,
     regions::{Call, KEYS},
 };
@@ -51,9 +52,7 @@ pub(crate) enum Event {
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
     let mut promises = Promises { regions: run.plan.shape.regions.len(), ..Promises::default() };
-    for (entry, event) in
-        run.history.iter().filter(|(it, _)| (run.forfeited)(None).is_none_or(|since| it.to < since))
-    {
+    for (entry, event) in run.history.iter().filter(|(it, _)| !run.is_forfeited(None, SimTime(0), it.to)) {
         let super::Event::Region(event) = event else {
             event
                 .flush()

@@ -15,6 +15,8 @@ use crate::{
 
 const OK: Answer = Done(Vec::new());
 
+const LOSS: Range<SimTime> = SimTime(100_000_000)..SimTime(110_000_000);
+
 fn fact(from: u64, to: u64, event: Event) -> Fact {
     let entry = Entry::new(Kind::Write, "", SimTime(from * 1_000_000), SimTime(to * 1_000_000), "");
     (Entry { key: Some("key".into()), ..entry }, event)
@@ -43,7 +45,7 @@ fn call(second: u64, call: Call, answer: Answer, change: fn(&mut Command)) -> Fa
 
 fn broken(history: &[Fact]) -> String {
     let plan = &Plan::new(calm(Options::draw(1, Profile::Ci)), &[]);
-    let run = Run { plan, history, evidence: &evidence(Vec::new()), forfeited: &|_| None };
+    let run = Run { plan, history, evidence: &evidence(Vec::new()), forfeited: &|_| Some(LOSS) };
     run.judge().0.into_iter().map(|it| it.invariant).collect()
 }
 
@@ -80,4 +82,23 @@ fn a_request_may_fail_only_if_a_check_says_so_or_cannot_know_yet() {
     assert_eq!(failed(7, |it| it.had_quorum = [true, true]), "honesty");
     assert_eq!(failed(6, |it| it.had_quorum = [true, true]), "");
     assert_eq!(failed(7, |it| it.had_quorum = [true, false]), "");
+}
+
+#[test]
+fn a_loss_excuses_only_the_writes_before_its_end() {
+    let undone = |deleted| {
+        let calls = [(1, Set(1), OK), (deleted, Delete, OK), (120, Read, Done(vec![1]))];
+        broken(&calls.map(|(second, it, answer)| call(second, it, answer, |it| it.is_calm = false)))
+    };
+    assert_eq!([2, 105, 115].map(undone), ["", "", "nothing returns"]);
+}
+
+#[test]
+fn a_vnode_is_given_up_only_after_a_loss_or_a_long_wait_for_an_absent_owner() {
+    let beside =
+        |away, from, to| broken(&[fact(1, 1, Event::Silence(vec![away])), fact(from, to, Event::GaveUp(0))]);
+    assert_eq!(
+        [beside(1, 2, 13), beside(0, 101, 102), beside(1, 2, 3), beside(0, 2, 13)],
+        ["", "", "recovery", "recovery"]
+    );
 }

@@ -1,7 +1,7 @@
 //! A client that tracks its reads hears of the deletion of each value that it has read.
 
 use super::Run;
-use crate::invariants::Violation;
+use crate::{history::NEVER, invariants::Violation};
 
 /// Its entry names the key, which is written once and deleted once. The numbers are those of connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
                 && it.to >= read.from
                 && (it.key.is_none() || it.key == read.key)
         });
-        (!is_told && !run.is_forfeited(read.key.as_deref()?)).then(|| {
+        (!is_told && !run.is_forfeited(read.key.as_deref(), read.from, NEVER)).then(|| {
             run.blame("invalidations", &format!("the client keeps its copy\n  {}", read.text), deletion, None)
         })
     });

@@ -4,55 +4,64 @@ use super::{Event, Run};
 use crate::{
     atomic::{Exchange, Reply, Request},
     content::KeyId,
-    evidence::{Evidence, Incident},
-    fault::FaultKind,
-    history::{Action, Answer, Operation},
+    evidence::Evidence,
+    history::{Action, Answer, NEVER, Operation, SimTime},
     invariants::{self, Violation},
     plan::Load,
-    timeline::Fate,
     transfers::{Call, Record},
 };
 use shoal_proto::types::Output;
 use std::collections::BTreeSet;
 
+const IN_DOUBT: Reply = Reply::Failed { maybe: true, error: String::new() };
+
+/// A forfeited key is judged twice: up to its loss, and afterwards with all earlier writes in doubt.
 pub(super) fn registers(run: &Run) -> Vec<Violation> {
-    let calls = run.history.iter().filter_map(|(_, event)| match event {
-        Event::Register(operation) => Some(operation.clone()),
-        other => other.flush(),
-    });
     let edited = edited_keys(run);
-    let mut evidence = run.view(calls, |key| !edited.contains(&key));
-    if run.plan.has(Load::HotKeys) {
-        // A hot copy may answer at ONE, so that level is no quorum even where keys have one owner.
-        evidence.history.replicas = evidence.history.replicas.max(2);
-    }
-    let mut violations = invariants::check_all(&evidence);
-    // The floor on hits presumes steady writers, whose values no other load flushes or evicts.
-    let expects_hits = run.plan.has(Load::Registers) && run.plan.has_only(&[Load::Registers, Load::HotKeys]);
-    violations.retain(|it| expects_hits || !it.what.contains(invariants::availability::HITS));
-    // Without that load, only faults call on registers. The floor within the level's tolerance still holds for them.
-    violations
-        .retain(|it| run.plan.has(Load::Registers) || !it.what.contains(invariants::availability::TOTAL));
-    if evidence.evicts {
-        violations.extend(invariants::freshness::check_hits(&evidence));
-    }
-    if run.plan.has(Load::HotKeys) {
-        violations.extend(invariants::copies::check(&evidence));
-    }
-    violations
+    let judge = |is_before: bool| {
+        let calls = run.history.iter().filter_map(|(entry, event)| {
+            let (Event::Register(call), Some(_)) = (event, &entry.key) else { return event.flush() };
+            let period = match ((run.forfeited)(entry.key.as_deref()), is_before) {
+                (lost, true) => SimTime(0)..lost?.start,
+                (lost, false) => lost.unwrap_or_default().end..NEVER,
+            };
+            let mut call = Some(call.clone()).filter(|call| call.start < period.end)?;
+            if call.start < period.start || period.end <= call.end {
+                call.answer = Answer::Failed { maybe: call.may_have_happened(), error: "forfeited".into() };
+            }
+            Some(call)
+        });
+        let mut evidence = run.view(calls, |key| !is_before && !edited.contains(&key));
+        let mut violations = Vec::new();
+        if run.plan.has(Load::HotKeys) {
+            // A hot copy may answer at ONE, so that level is no quorum even where keys have one owner.
+            evidence.history.replicas = evidence.history.replicas.max(2);
+            violations.extend(invariants::copies::check(&evidence));
+        }
+        if evidence.evicts {
+            violations.extend(invariants::freshness::check_hits(&evidence));
+        }
+        [without_floors(invariants::check_all(&evidence)), violations].concat()
+    };
+    [true, false].map(judge).concat()
+}
+
+/// Those need to know of episodes and of full nodes, so they have a [judge](super::availability) of their own.
+fn without_floors(violations: Vec<Violation>) -> Vec<Violation> {
+    violations.into_iter().filter(|it| it.invariant != invariants::availability::NAME).collect()
 }
 
 pub(super) fn atomic(run: &Run) -> Vec<Violation> {
     let calls = Vec::from_iter(run.history.iter().filter_map(|(_, event)| {
         match event {
-            Event::Atomic(call) => (call.request == Request::Flush
-                || !run.is_forfeited(&call.id.key.to_string()))
-            .then(|| call.clone()),
+            Event::Atomic(call) => match run.loss_of(call.id.key) {
+                lost if call.end < lost || call.request == Request::Flush => Some(call.clone()),
+                lost => (call.start < lost && !call.request.is_read())
+                    .then(|| Exchange { reply: IN_DOUBT, ..call.clone() }),
+            },
             other => other.flush().map(|flush| {
                 let Operation { via, level, start, end, .. } = flush;
-                let reply = flush
-                    .own_tag()
-                    .map_or(Reply::Failed { maybe: true, error: String::new() }, Reply::Written);
+                let reply = flush.own_tag().map_or(IN_DOUBT, Reply::Written);
                 Exchange {
                     id: flush.write_id(),
                     via,
@@ -67,10 +76,8 @@ pub(super) fn atomic(run: &Run) -> Vec<Violation> {
         }
     }));
     let edited = edited_keys(run);
-    invariants::atomic::check_all(
-        &run.view(calls.iter().map(Exchange::outline), |key| edited.contains(&key)),
-        &calls,
-    )
+    let evidence = run.view(calls.iter().map(Exchange::outline), |key| edited.contains(&key));
+    without_floors(invariants::atomic::check_all(&evidence, &calls))
 }
 
 pub(super) fn transfers(run: &Run) -> Vec<Violation> {
@@ -82,15 +89,16 @@ pub(super) fn transfers(run: &Run) -> Vec<Violation> {
                 Record { number, call: Call::Flush, start: flush.start, end: flush.end, answer }
             }),
         });
-    let is_promised = !run.is_forfeited(&KeyId(0).to_string());
+    let lost = run.loss_of(KeyId(0));
+    let calls = calls.map(|it| if it.end < lost { it } else { Record { answer: Err(true), ..it } });
     let evidence =
         Evidence { evicts: run.evidence.evicts && !run.plan.spares(false), ..run.evidence.clone() };
-    invariants::transfers::check_all(&evidence, &Vec::from_iter(calls.filter(|_| is_promised)))
+    invariants::transfers::check_all(&evidence, &Vec::from_iter(calls))
 }
 
 pub(super) fn loads(run: &Run) -> Vec<Violation> {
     let events = run.history.iter().filter_map(|(entry, event)| match event {
-        Event::Load(event) if (run.forfeited)(None).is_none_or(|since| entry.to < since) => Some(*event),
+        Event::Load(event) if !run.is_forfeited(None, SimTime(0), entry.to) => Some(*event),
         _ => None,
     });
     invariants::leases::check(&Vec::from_iter(events))
@@ -116,38 +124,27 @@ impl Event {
 }
 
 impl Run<'_> {
-    /// The evidence about some keys, without those that are forfeited.
+    fn loss_of(&self, key: KeyId) -> SimTime {
+        (self.forfeited)(Some(&key.to_string())).map_or(NEVER, |lost| lost.start)
+    }
+
+    /// The evidence of some calls, with what the stores hold of some keys.
     fn view(&self, calls: impl Iterator<Item = Operation>, is_meant: impl Fn(KeyId) -> bool) -> Evidence {
         let mut evidence = self.evidence.clone();
-        let is_meant = |key: KeyId| is_meant(key) && !self.is_forfeited(&key.to_string());
-        evidence.history.operations =
-            calls.filter(|it| it.action == Action::Flush || is_meant(it.key)).collect();
+        evidence.history.operations = calls.collect();
         for snapshot in [&mut evidence.at_heal, &mut evidence.converged] {
             snapshot.owners.retain(|key, _| is_meant(*key));
             snapshot
                 .stores
                 .values_mut()
-                .for_each(|store| store.retain(|key, _| KeyId::parse(key).is_none_or(is_meant)));
+                .for_each(|store| store.retain(|key, _| KeyId::parse(key).is_none_or(&is_meant)));
         }
-        // No node can be counted on during an episode, where `honesty` judges failures, nor by a write for which it has no room.
-        for (entry, event) in self.history {
-            if matches!(event, Event::Episode(_))
-                || (entry.fate != Fate::Done && self.is_out_of_memory(&entry.text))
-            {
-                let nodes = evidence.peaks.keys().copied().collect();
-                evidence.incidents.push(Incident {
-                    kind: FaultKind::Restart,
-                    nodes,
-                    from: entry.from,
-                    to: entry.to,
-                });
-            }
+        for store in evidence.at_heal.stores.values_mut() {
+            store.retain(|key, _| {
+                !self.is_forfeited(str::from_utf8(key.as_bytes()).ok(), evidence.at_heal.at, NEVER)
+            });
         }
         evidence
-    }
-
-    pub(super) fn is_out_of_memory(&self, error: &str) -> bool {
-        self.plan.spares(false) && (error.contains("OOM") || error.contains("memory is full"))
     }
 }
 

@@ -65,7 +65,7 @@ impl Nemesis {
         while let Some(kind) = kinds.choose(&mut rng).copied() {
             self.unless_stopped(sleep(gap(&mut rng, self.world.options.fault_gap))).await;
             let costs_no_node = kind.is_weather() || !(kind.takes_nodes_out() || kind.is_change());
-            let _beside_others = tokio::select! {
+            let between_episodes = tokio::select! {
                 biased;
                 shared = world.stage.read() => Some(shared),
                 () = world.episode_begins.notified(), if costs_no_node => None,
@@ -104,6 +104,9 @@ impl Nemesis {
             let fault = aimed.or_else(|| drawn.next()).expect("the draws have no end");
             if !self.admits(lane).await {
                 continue;
+            }
+            if between_episodes.is_some() && world.is_calm() {
+                world.end_losses();
             }
             // Without room for the keys that the policy spares, no change of members and no rebuild ends.
             let helped = world.clone();

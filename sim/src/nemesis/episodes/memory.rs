@@ -178,20 +178,6 @@ impl Stage<'_> {
         self.memory = Some(percent);
         self.settle().await;
         self.memory = None;
-        self.check_rebuilds(nodes);
-    }
-
-    /// These nodes have just restarted. None may have waited in vain for owners that hold memory.
-    pub(super) fn check_rebuilds(&self, nodes: &[usize]) {
-        let metrics = String::from_iter(
-            nodes.iter().filter_map(|it| Some(self.world.cluster.node(*it)?.info().metrics_text())),
-        );
-        if metrics
-            .lines()
-            .any(|line| line.starts_with("shoal_rebuild_lost_vnodes_total") && !line.ends_with(" 0"))
-        {
-            self.world.object("recovery", format!("one of the nodes {nodes:?} has given up a vnode"));
-        }
     }
 
     /// Asks for so many copies until keys have them, or all nodes refuse. Returns whether they have them.

@@ -67,7 +67,7 @@ impl Stage<'_> {
     async fn play(&mut self, episode: Episode) {
         self.settle().await;
         self.await_calm().await;
-        self.world.state.lock().lost_nodes.clear();
+        self.world.end_losses();
         self.world.journal.note(&format!("episode: {episode:?}"));
         self.work([Work::Populate]).await;
         // Some promises hold only on a calm network, so half of the runs leave their episodes alone.
@@ -111,8 +111,8 @@ impl Stage<'_> {
         if !self.world.options.faults.is_empty() {
             self.await_calm().await;
         }
+        self.world.end_losses();
         self.clients.audit().await;
-        self.world.state.lock().lost_nodes.clear();
     }
 
     /// Ends all outages, and waits for the cluster.

@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::until,
+    history::NEVER,
     judges::{
         honesty::DETECTION,
         progress::{self, Living, Role},
@@ -126,7 +127,7 @@ impl World {
         for vnode in (0..record.table().vnodes()).map(Vnode) {
             if record.owner_sets(vnode).take(sets).any(|owners| is_quorum(&record, owners, &state.lost_nodes))
             {
-                state.lost_vnodes.entry(vnode).or_insert(self.journal.now());
+                state.lost_vnodes.entry(vnode).or_insert(self.journal.now()..NEVER).end = NEVER;
             }
         }
     }

@@ -66,7 +66,6 @@ impl Stage<'_> {
         self.take_away(nodes[2], Outage::Killed).await;
         self.wait(0..500).await;
         self.settle().await;
-        self.check_rebuilds(&nodes[2..3]);
     }
 
     /// One node is away for a moment, and the cluster gets time to return the jobs that it was taking.
