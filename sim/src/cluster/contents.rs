@@ -22,7 +22,10 @@ impl Cluster {
         let (stats, store) = self.node(node).map(|it| (it.info().stats(), it.local().store.clone()))?;
         // Under any policy, guarded tombstones may have displaced all values. Only a held lock stays then.
         let has_reserve = store.can_fill_up() || stats.entries <= 1;
-        let reserve = stats.max_bytes / 4 + 32 * stats.expiring + LAST_WRITE_BYTES;
+        // A snapshot and a value that does not grow are admitted by their own bytes, whatever pages they begin.
+        let unforeseen = store.stats().overhead_bytes + LAST_WRITE_BYTES;
+        let reserve =
+            stats.max_bytes / 4 + 32 * stats.expiring + if store.can_fill_up() { unforeseen } else { 0 };
         let max_bytes = stats.max_bytes + if has_reserve { reserve } else { 0 };
         let max_hint_bytes = stats.max_bytes / limits::HINT_MEMORY_DIVISOR;
         Some(Peak { bytes: stats.bytes, max_bytes, hint_bytes: stats.hint_bytes, max_hint_bytes })
