@@ -142,6 +142,15 @@ impl Peers {
         }
     }
 
+    /// Whether a long answer to an operation is arriving from the member at `owner`.
+    pub(crate) fn is_answering(&self, owner: u16) -> bool {
+        let (view, peers) = (self.cluster.view(), self.peers.read());
+        let peer = view.members().get(usize::from(owner)).and_then(|member| peers.get(&member.node_id));
+        peer.is_some_and(|it| {
+            it.links.operations.iter().any(|link| link.is_receiving(tokio::time::Instant::now()))
+        })
+    }
+
     /// Gives `request` to `target`, or reports at once why not.
     pub fn submit(&self, target: &NodeId, mut request: ReplicaRequest) {
         if let Some(replicas) = Replicas::may_shorten(&request.op).then(|| self.replicas()).flatten() {

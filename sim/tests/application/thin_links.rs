@@ -30,6 +30,24 @@ fn a_large_read_travels_once() {
 }
 
 #[test]
+fn a_large_reply_of_a_leader_travels_once() {
+    simulation(4).run(async |cluster| {
+        let (key, redis) = (Key::new("large")?, SimRedis::new(cluster.clone()));
+        let door = (0..4).find(|node| !cluster.owners(&key).contains(node)).unwrap();
+        let (wire, value) = draw(&cluster);
+        let pushes = vec![format!("RPUSH large {}", "v".repeat(value.size() / 100)); 100];
+        assert!(redis.pipeline(door, &pushes, 2 * SECOND).await.iter().all(Result::is_ok));
+        lay(&cluster, 4, wire).await;
+        judge(&cluster, door, value.size(), async {
+            let read = ["MULTI", "LRANGE large 0 -1", "LRANGE {large}other 0 -1", "EXEC"].map(String::from);
+            Box::pin(redis.pipeline(door, &read, 2 * SECOND)).await.remove(3).unwrap();
+        })
+        .await;
+        Ok(())
+    });
+}
+
+#[test]
 fn large_writes_travel_once_and_so_does_a_refill() {
     const KEYS: usize = 8;
     simulation(3).run(async |cluster| {

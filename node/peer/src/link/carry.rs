@@ -337,6 +337,7 @@ async fn receive(
     let mut offered = None;
     loop {
         let mut next = reader.advance().await;
+        let is_partial = matches!(next, Ok(None));
         let (now, view) = (Instant::now(), cluster.glance());
         let (mut last_sent, mut last_batch, mut last_reply) = (None, None, 0);
         let mut take =
@@ -392,6 +393,7 @@ async fn receive(
         let (silence, sent_batch) = {
             let mut pulse = pulse.lock();
             pulse.answered(last_reply);
+            pulse.received(now, is_partial);
             (pulse.heard(now, owes_more), pulse.last_batch)
         };
         match last_batch {

@@ -294,6 +294,12 @@ impl Link {
         self.pulse.lock().silence(now)
     }
 
+    /// Whether a long answer is arriving at `now`. All later ones wait behind it.
+    #[must_use]
+    pub fn is_receiving(&self, now: Instant) -> bool {
+        self.pulse.lock().is_receiving(now)
+    }
+
     /// Whether a further request would wait behind more than one message.
     #[must_use]
     pub fn has_backlog(&self) -> bool {

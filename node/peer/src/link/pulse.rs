@@ -12,6 +12,11 @@ use super::{QUIET, SILENCE};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Only a thin link takes so long from the first part of a message to a later one.
+const LONG_MESSAGE: Duration = Duration::from_millis(20);
+/// TCP may take 200 ms to repeat a lost packet.
+const LULL: Duration = Duration::from_millis(250);
+
 /// What a link knows of its peer's answers.
 #[derive(Debug, Default)]
 pub(super) struct Pulse {
@@ -25,6 +30,8 @@ pub(super) struct Pulse {
     pub(super) last_batch: u64,
     /// The largest id that it has answered.
     last_answer: u64,
+    /// Since when parts of one message have arrived, and not its end.
+    partial_since: Option<Instant>,
 }
 
 impl Pulse {
@@ -38,6 +45,18 @@ impl Pulse {
         let silence = self.silence(now);
         *self = Self { owes_since: owes_more.then_some(now), has_missed: false, in_doubt: false, ..*self };
         silence
+    }
+
+    /// Bytes have arrived, and have completed a message or not.
+    pub(super) fn received(&mut self, now: Instant, is_partial: bool) {
+        self.partial_since = is_partial.then(|| self.partial_since.unwrap_or(now));
+    }
+
+    /// Whether one message has been arriving for long, and its bytes still move.
+    pub(super) fn is_receiving(&self, now: Instant) -> bool {
+        self.owes()
+            && self.silence(now) < LULL
+            && self.partial_since.is_some_and(|since| since + LONG_MESSAGE + self.silence(now) < now)
     }
 
     /// The request `id` has its answer.
@@ -113,6 +132,21 @@ mod tests {
         pulse.heard(start + SILENCE, true);
         pulse.answered(2);
         assert_eq!([1, 3].map(|id| pulse.is_under_way(id, start + SILENCE)), [false, true]);
+    }
+
+    #[test]
+    fn a_long_message_is_being_received_while_its_parts_keep_coming() {
+        let (start, mut pulse) = (Instant::now(), Pulse::default());
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut after = |ms, is_partial| {
+            pulse.received(at(ms), is_partial);
+            pulse.heard(at(ms), true);
+            [100, 300].map(|later| pulse.is_receiving(at(ms + later)))
+        };
+        assert_eq!(
+            [after(0, true), after(50, true), after(60, false)],
+            [[false; 2], [true, false], [false; 2]]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Sends an operation to the leader of its keys, and repeats it under its number until there is an answer.
 
-use super::replies::Reply;
+use super::replies::{Patience, Reply};
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Plan},
     replica::{Done, Forwarded, Leads as _, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
@@ -106,11 +106,11 @@ impl Forwarding<'_> {
         let owners = view.owners(vnode);
         let leader = owners.iter().find(|it| !view.leads_last(**it)).filter(|it| view.member(**it).live)?;
         if view.my_index() == Some(*leader) {
-            self.lead_here(reply.expect(place, self.deadline));
+            self.lead_here(reply.expect(place, self.patience(*leader, self.began, false)));
         } else {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
             let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
-            let (to_leader, until) = (links.to(*leader)?, self.until(self.began, has_successor));
+            let (to_leader, until) = (links.to(*leader)?, self.patience(*leader, self.began, has_successor));
             to_leader.submit(view, self.request(view, (vnode, *leader), reply.expect(place, until)));
         }
         Some(*leader)
@@ -203,12 +203,12 @@ impl Forwarding<'_> {
     fn ask(&self, view: &ClusterView, vnode: Vnode, leader: u16, has_successor: bool) -> Arc<Reply> {
         let reply = Reply::new(1);
         if view.my_index() == Some(leader) {
-            self.lead_here(reply.expect(0, self.deadline));
+            self.lead_here(reply.expect(0, self.patience(leader, self.began, false)));
         } else {
             let request = self.request(
                 view,
                 (vnode, leader),
-                reply.expect(0, self.until(Instant::now(), has_successor)),
+                reply.expect(0, self.patience(leader, Instant::now(), has_successor)),
             );
             self.coordinator.replicas.submit(view, leader, request);
         }
@@ -250,9 +250,11 @@ impl Forwarding<'_> {
     }
 
     /// Until when it waits for that node.
-    fn until(&self, now: Instant, has_successor: bool) -> Instant {
+    fn patience(&self, leader: u16, now: Instant, has_successor: bool) -> Patience {
         let Self { began, deadline, .. } = *self;
-        if has_successor { deadline.min(now + (deadline - began) / ATTEMPT_PART) } else { deadline }
+        let until =
+            if has_successor { deadline.min(now + (deadline - began) / ATTEMPT_PART) } else { deadline };
+        Patience { until, leader, deadline }
     }
 
     /// `gives_up` says whether the request is in the second half of its time, where another attempt would end in doubt.

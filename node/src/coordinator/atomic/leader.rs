@@ -173,7 +173,10 @@ impl Leader {
             inbox: Mutex::default(),
             locks: VnodeLocks::new(),
             discovery: Discovery::default(),
-            replies: Arc::new(Replies::new(replicas.peers.cores.clone(), number)),
+            replies: {
+                let peers = replicas.peers.clone();
+                Arc::new(Replies::new(peers.cores.clone(), number, move |leader| peers.is_answering(leader)))
+            },
         };
         let lanes = (0..replicas.local.lanes().count()).map(lane).map(CachePadded::new).collect();
         Arc::new_cyclic(|itself| Self {

@@ -5,6 +5,7 @@ use crate::{
     replica::{Done, ReplicaError, ReplicaResult},
 };
 use parking_lot::Mutex;
+use shoal_membership::hooks::mutant;
 use shoal_proto::types::{Decision, Output, ReplicaAnswer};
 use std::{
     future::poll_fn,
@@ -23,6 +24,8 @@ pub(super) struct Replies {
     waits: Mutex<Waits>,
     cores: Cores,
     lane: usize,
+    /// Whether a long answer is arriving from the member at this index.
+    is_answering: Box<dyn Fn(u16) -> bool + Send + Sync>,
 }
 
 #[derive(Default)]
@@ -40,9 +43,19 @@ type Wait = (Instant, Weak<Reply>);
 /// The task wakes once for all, unless one needs another attempt.
 pub(super) struct Reply(Mutex<Attempts>);
 
+/// When an attempt times out.
+#[derive(Clone, Copy)]
+pub(super) struct Patience {
+    pub(super) until: Instant,
+    /// While a long answer is arriving from this leader, the attempt goes on up to the deadline. The answer of a second leader would
+    /// only share the thin link with it.
+    pub(super) leader: u16,
+    pub(super) deadline: Instant,
+}
+
 struct Attempts {
     /// By place: when the attempt times out, until it has its outcome.
-    open: Vec<Option<Instant>>,
+    open: Vec<Option<Patience>>,
     missing: usize,
     ended: Vec<(usize, ReplicaResult)>,
     is_due: bool,
@@ -50,8 +63,12 @@ struct Attempts {
 }
 
 impl Replies {
-    pub(super) fn new(cores: Cores, lane: usize) -> Self {
-        Self { waits: Mutex::default(), cores, lane }
+    pub(super) fn new(
+        cores: Cores,
+        lane: usize,
+        is_answering: impl Fn(u16) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { waits: Mutex::default(), cores, lane, is_answering: Box::new(is_answering) }
     }
 
     /// Has the timer end the attempts that `reply` expects by now.
@@ -80,7 +97,11 @@ impl Replies {
             drop(waits);
             open.retain_mut(|(until, reply)| match *until > now {
                 true => reply.strong_count() > 0,
-                false => reply.upgrade().and_then(|it| it.time_out(now)).map(|next| *until = next).is_some(),
+                false => reply
+                    .upgrade()
+                    .and_then(|it| it.time_out(now, &self.is_answering))
+                    .map(|next| *until = next)
+                    .is_some(),
             });
         }
     }
@@ -93,10 +114,10 @@ impl Reply {
         Arc::new(Self(Mutex::new(Attempts { open, missing: 0, ended, is_due: false, waker: None })))
     }
 
-    /// Whom to tell the outcome of the attempt at `place`, which times out at `until`.
-    pub(super) fn expect(self: &Arc<Self>, place: usize, until: Instant) -> Done {
+    /// Whom to tell the outcome of the attempt at `place`.
+    pub(super) fn expect(self: &Arc<Self>, place: usize, patience: Patience) -> Done {
         let (mut attempts, reply) = (self.0.lock(), self.clone());
-        attempts.open[place] = Some(until);
+        attempts.open[place] = Some(patience);
         attempts.missing += 1;
         Done::new(move |outcome| reply.set(place, outcome))
     }
@@ -133,14 +154,22 @@ impl Reply {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        self.0.lock().open.iter().flatten().min().copied()
+        self.0.lock().open.iter().flatten().map(|it| it.until).min()
     }
 
     /// Ends the attempts whose time is over. Returns when the next one times out.
-    fn time_out(&self, now: Instant) -> Option<Instant> {
+    fn time_out(&self, now: Instant, is_answering: impl Fn(u16) -> bool) -> Option<Instant> {
         let open = self.0.lock().open.clone();
-        let late = open.iter().enumerate().filter(|(_, until)| until.is_some_and(|until| until <= now));
-        late.for_each(|(place, _)| self.set(place, Err(ReplicaError::Timeout)));
+        for (place, patience) in open.into_iter().enumerate() {
+            let Some(Patience { leader, deadline, .. }) = patience.filter(|it| it.until <= now) else {
+                continue;
+            };
+            if deadline <= now || !is_answering(leader) || mutant::active("hedge_arriving_values") {
+                self.set(place, Err(ReplicaError::Timeout));
+            } else if let Some(patience) = &mut self.0.lock().open[place] {
+                patience.until = deadline.min(now + SWEEP);
+            }
+        }
         self.next_timeout()
     }
 }
@@ -162,10 +191,12 @@ mod tests {
     #[tokio::test]
     async fn a_task_wakes_once_for_all_successes_and_at_once_for_an_attempt_that_times_out() {
         let success = || Ok(ReplicaAnswer::Decision(Decision::Done(Output::Nil)));
-        let (replies, reply) = (Arc::new(Replies::new(Cores::here(), 0)), Reply::new(4));
+        let (replies, reply) = (Arc::new(Replies::new(Cores::here(), 0, |_| false)), Reply::new(4));
         let after = |millis| Instant::now() + Duration::from_millis(millis);
-        let [first, late, third, last] = [(0, 600_000), (1, 1), (2, 600_000), (3, 600_000)]
-            .map(|(place, it)| reply.expect(place, after(it)));
+        let [first, late, third, last] =
+            [(0, 600_000), (1, 1), (2, 600_000), (3, 600_000)].map(|(place, it)| {
+                reply.expect(place, Patience { until: after(it), leader: 0, deadline: after(600_000) })
+            });
         first.call(success());
         assert!(reply.outcomes().now_or_never().is_none());
         replies.watch(&reply);
