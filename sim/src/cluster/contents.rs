@@ -13,17 +13,22 @@ use shoal_node::{RunningNode, limits};
 use shoal_proto::types::{Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The write that exhausts the reserve may exceed it by its own size. No load on a small memory has a larger one.
+const LAST_WRITE_BYTES: u64 = 80_000;
+
 impl Cluster {
-    /// What a node holds, if it runs.
+    /// What a node holds and may hold, if it runs.
     pub(crate) fn held(&self, node: usize) -> Option<Peak> {
-        let stats = self.node(node)?.info().stats();
+        let (stats, store) = self.node(node).map(|it| (it.info().stats(), it.local().store.clone()))?;
+        // Under any policy, guarded tombstones may have displaced all values. Only a held lock stays then.
+        let has_reserve = store.can_fill_up() || stats.entries <= 1;
+        // A snapshot and a value that does not grow are admitted by their own bytes, whatever pages they begin.
+        let unforeseen = store.stats().overhead_bytes + LAST_WRITE_BYTES;
+        let reserve =
+            stats.max_bytes / 4 + 32 * stats.expiring + if store.can_fill_up() { unforeseen } else { 0 };
+        let max_bytes = stats.max_bytes + if has_reserve { reserve } else { 0 };
         let max_hint_bytes = stats.max_bytes / limits::HINT_MEMORY_DIVISOR;
-        Some(Peak {
-            bytes: stats.bytes,
-            max_bytes: stats.max_bytes,
-            hint_bytes: stats.hint_bytes,
-            max_hint_bytes,
-        })
+        Some(Peak { bytes: stats.bytes, max_bytes, hint_bytes: stats.hint_bytes, max_hint_bytes })
     }
 
     /// For each owner of a key, the revision of the value that it would serve. Looking changes nothing.
@@ -76,28 +81,21 @@ impl Cluster {
 
     /// Who owns the keys of the workload, as the node sees it that knows the newest record.
     pub(crate) fn owners(&self) -> BTreeMap<KeyId, Vec<usize>> {
-        let first =
-            |(key, groups): (KeyId, Vec<Vec<usize>>)| (key, groups.into_iter().next().unwrap_or_default());
-        self.newest_view()
-            .map_or_else(BTreeMap::new, |view| self.groups(&view).into_iter().map(first).collect())
+        let owners = self.keys.iter().map(|key| (*key, self.owners_of(&key.to_key())));
+        owners.filter(|(_, owners)| !owners.is_empty()).collect()
     }
 
     /// Who owns any key, in the same way.
     pub(crate) fn owners_of(&self, key: &Key) -> Vec<usize> {
-        let Some(view) = self.newest_view() else { return Vec::new() };
-        let owners = view.vnode_of(key.as_bytes()).and_then(|vnode| view.owner_sets(vnode).next());
-        owners
-            .into_iter()
-            .flatten()
-            .filter_map(|owner| self.number_of(&view.member(*owner).node_id))
-            .collect()
+        self.newest_view().and_then(|view| self.groups(&view, key).into_iter().next()).unwrap_or_default()
     }
 
     /// The number of the newest record that any node knows, and the owners by it, unless it is `known`.
     pub(crate) fn owners_unless(&self, known: Option<RecordNumber>) -> Option<(RecordNumber, OwnerGroups)> {
         let view = self.newest_view()?;
         let number = view.record()?.number();
-        (Some(number) != known).then(|| (number, self.groups(&view)))
+        let groups = self.keys.iter().map(|key| (*key, self.groups(&view, &key.to_key())));
+        (Some(number) != known).then(|| (number, groups.collect()))
     }
 
     fn newest_view(&self) -> Option<Arc<ClusterView>> {
@@ -105,16 +103,11 @@ impl Cluster {
         views.max_by_key(|view| view.record().map(|record| record.number()))
     }
 
-    /// The owners of every key of the workload: one group, or two while they change.
-    fn groups(&self, view: &ClusterView) -> OwnerGroups {
-        let numbers = |group: &[u16]| -> Vec<usize> {
-            group.iter().filter_map(|owner| self.number_of(&view.member(*owner).node_id)).collect()
-        };
-        let groups_of = |key: KeyId| {
-            let vnode = view.vnode_of(key.to_key().as_bytes())?;
-            Some((key, view.owner_sets(vnode).map(numbers).collect()))
-        };
-        self.keys.iter().copied().filter_map(groups_of).collect()
+    /// The owners of a key: one group, or two while they change.
+    fn groups(&self, view: &ClusterView, key: &Key) -> Vec<Vec<usize>> {
+        let groups = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owner_sets(vnode));
+        let number = |owner: &u16| self.number_of(&view.member(*owner).node_id);
+        groups.map(|group| group.iter().filter_map(number).collect()).collect()
     }
 
     fn number_of(&self, name: &NodeId) -> Option<usize> {
@@ -123,4 +116,11 @@ impl Cluster {
             tenant.region.is_some() && tenant.config.node_id == *name
         })
     }
+}
+
+/// The sum of a node's counters whose names begin with `name`.
+pub(crate) fn metric(node: &RunningNode, name: &str) -> u64 {
+    let text = node.info().metrics_text();
+    let lines = text.lines().filter(|line| line.starts_with(name));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }

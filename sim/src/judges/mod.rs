@@ -1,12 +1,23 @@
 //! Pure: the one history of a run, and all judges. Each reads the whole history, whichever loads have made its calls.
 #![cfg_attr(not(madsim), expect(dead_code, reason = "only the simulator makes a history"))]
 
+/// The events of a run that fit a pattern: the entry of each, and what is made of it.
+macro_rules! events {
+    ($run:expr, $pattern:pat => $made:expr) => {
+        $run.history
+            .iter()
+            .filter_map(|(entry, it)| if let $pattern = it { Some((entry, $made)) } else { None })
+    };
+}
+
+mod availability;
 pub(crate) mod elements;
 pub(crate) mod honesty;
 mod observers;
 pub(crate) mod progress;
 pub(crate) mod queues;
 pub(crate) mod regions;
+pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tracking;
@@ -21,16 +32,21 @@ use crate::{
     timeline::{Entry, Fate},
     transfers::Record,
 };
+use shoal_proto::types::Output;
 use std::ops::Range;
 
 /// Each judge with the number of its promises.
-const JUDGES: [(Judge, usize); 11] = [
+const JUDGES: &[(Judge, usize)] = &[
+    (|run| run.findings(), 1),
+    (service::check, 5),
     (versions::registers, invariants::COUNT),
     (versions::atomic, invariants::atomic::COUNT),
     (versions::transfers, invariants::transfers::COUNT),
     (versions::loads, leases::COUNT),
     (elements::check, 3),
     (observers::check, 2),
+    (availability::check, 4),
+    (availability::check_rebuilds, 1),
     (honesty::check, 2),
     (honesty::check_standstills, 1),
     (queues::check, 6),
@@ -52,11 +68,21 @@ pub(crate) enum Event {
     Load(leases::Event),
     Region(regions::Event),
     Tracking(tracking::Event),
+    /// The reply to an `INCR` in a healthy cluster, or to the `MGET` behind it in its pipeline.
+    OwnEdit(Option<Output>),
+    /// A read at ONE, and whether such reads have made its key popular before.
+    Popular(elements::Answer, bool),
+    /// A wait has been in vain, or a look into a node has found something wrong.
+    Finding(Violation),
+    /// The cluster has healed, and the last calls begin.
+    Audit,
     Episode(Episode),
-    /// A node has crashed or fallen silent, which the others take a while to notice.
-    Silence,
+    /// These nodes have crashed or fallen silent, which the others take a while to notice.
+    Silence(Vec<usize>),
     /// This node was frozen or without a network, for long enough to drop the requests that were sent to it meanwhile.
     Blackout(usize),
+    /// Since it was last ready, this node has given up waiting for the memory of a vnode.
+    GaveUp(usize),
     /// All nodes were frozen together.
     Standstill,
 }
@@ -70,9 +96,9 @@ pub(crate) struct Run<'a> {
     /// In the order in which the events ended.
     pub(crate) history: &'a [Fact],
     pub(crate) evidence: &'a Evidence,
-    /// Since when a key has no promise, because most of its owners have lost their memory or were given up. Without a key, since
-    /// when some key has none.
-    pub(crate) forfeited: &'a dyn Fn(Option<&str>) -> Option<SimTime>,
+    /// While a key may have lost its writes, because most of its owners had lost their memory or were given up. Without a key, while
+    /// some key may have.
+    pub(crate) forfeited: &'a dyn Fn(Option<&str>) -> Option<Range<SimTime>>,
 }
 
 impl Event {
@@ -98,17 +124,13 @@ impl Run<'_> {
         (violations, JUDGES.iter().map(|(_, promises)| promises).sum())
     }
 
-    fn is_forfeited(&self, key: &str) -> bool {
-        (self.forfeited)(Some(key)).is_some()
+    pub(crate) fn findings(&self) -> Vec<Violation> {
+        events!(self, Event::Finding(it) => it.clone()).map(|(_, it)| it).collect()
     }
 
-    /// When the events of some kind went on.
-    fn times(&self, is_meant: impl Fn(&Event) -> bool) -> Vec<Range<SimTime>> {
-        self.history
-            .iter()
-            .filter(|(_, event)| is_meant(event))
-            .map(|(entry, _)| entry.from..entry.to)
-            .collect()
+    /// Whether a key may have lost writes between two times.
+    fn is_forfeited(&self, key: Option<&str>, from: SimTime, to: SimTime) -> bool {
+        (self.forfeited)(key).is_some_and(|lost| lost.start <= to && from <= lost.end)
     }
 
     /// Objects to the call `last`. Of the earlier calls on its key that have to do with `value`, it names the first and the last.

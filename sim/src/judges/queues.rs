@@ -26,6 +26,11 @@ pub(crate) enum Event {
     Drained,
     /// A subscription has got a message from a connection.
     Heard(u64, u64),
+    /// In a healthy cluster, it has published a message to the subscribers of so many nodes.
+    Announced(usize),
+    /// There, it has pushed to the list on which another call waits to be `Woken`.
+    Rung,
+    Woken,
     Other,
 }
 
@@ -36,7 +41,8 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
     let returns_jobs = plan.shape.redelivers
         && plan.options.faults.is_empty()
         && plan.episodes.iter().all(|it| [Episode::BriefOutage, Episode::DeathAfterPop].contains(it));
-    let is_kept = |key: &&str| !run.is_forfeited(key) && (plan.spares(false) || !run.evidence.evicts);
+    let is_kept =
+        |key: &&str| (run.forfeited)(Some(key)).is_none() && (plan.spares(false) || !run.evidence.evicts);
     for (entry, event) in run.history {
         let super::Event::Queue(event) = *event else { continue };
         let (sent, mut verdict) = (entry.values.iter().map(|value| (*value, entry.fate)), Ok(()));
@@ -59,7 +65,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             Event::Heard(subscription, from) => {
                 verdict = subscriptions.entry(subscription).or_default().receive(from, entry.values[0])
             }
-            Event::Pending | Event::Other => {}
+            _ => {}
         }
         if let Err(Violation { invariant, what, .. }) = verdict {
             let number = what.split(|it: char| !it.is_ascii_digit()).find_map(|word| word.parse().ok());

@@ -12,7 +12,6 @@ pub(crate) use members::start_late_founders;
 pub(crate) use regions::RegionFaults;
 
 use crate::{
-    journal::OpenIncident,
     judges::Event,
     plan::Episode,
     workload::sessions::{Clients, Work},
@@ -31,7 +30,8 @@ struct Stage<'a> {
     rng: StdRng,
     /// The machines that no node has had.
     unused: Range<usize>,
-    away: BTreeMap<usize, (Outage, OpenIncident)>,
+    /// With the number of each incident.
+    away: BTreeMap<usize, (Outage, usize)>,
     /// The percentage of the first memory with which nodes return, if that changes.
     memory: Option<u64>,
 }
@@ -67,7 +67,7 @@ impl Stage<'_> {
     async fn play(&mut self, episode: Episode) {
         self.settle().await;
         self.await_calm().await;
-        self.world.state.lock().lost_nodes.clear();
+        self.world.end_losses();
         self.world.journal.note(&format!("episode: {episode:?}"));
         self.work([Work::Populate]).await;
         // Some promises hold only on a calm network, so half of the runs leave their episodes alone.
@@ -111,8 +111,8 @@ impl Stage<'_> {
         if !self.world.options.faults.is_empty() {
             self.await_calm().await;
         }
+        self.world.end_losses();
         self.clients.audit().await;
-        self.world.state.lock().lost_nodes.clear();
     }
 
     /// Ends all outages, and waits for the cluster.
@@ -133,6 +133,10 @@ impl Stage<'_> {
         let mut members = self.world.members();
         members.shuffle(&mut self.rng);
         members
+    }
+
+    fn copies(&self) -> usize {
+        self.world.options.replicas
     }
 
     fn machine(&mut self) -> usize {
