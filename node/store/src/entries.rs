@@ -330,7 +330,9 @@ impl Entries {
         let in_place =
             self.fits_slots_of(at, shape) && self.form(at).prefix_len() == 0 && new.form().prefix_len() == 0;
         let written = if in_place { None } else { Some(self.write(new, shape)?) };
-        self.count_spared(at, new.fields.vnode, u64::wrapping_sub);
+        if list == SPARED {
+            self.count_spared(at, new.fields.vnode, u64::wrapping_sub);
+        }
         let to = written.unwrap_or_else(|| self.overwrite(at, new, shape));
         self.index.note_change(new.fields.vnode, last_change(&new.fields.rank()));
         let head = self.arena.slot_mut(to);
@@ -340,7 +342,9 @@ impl Entries {
         if let Some(links) = wheel_links {
             self.ends.restore(&mut self.arena, Chain::Wheel, to, links);
         }
-        self.count_spared(to, new.fields.vnode, u64::wrapping_add);
+        if list == SPARED {
+            self.count_spared(to, new.fields.vnode, u64::wrapping_add);
+        }
         if in_place {
             return Some((to, None));
         }

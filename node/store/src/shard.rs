@@ -806,17 +806,17 @@ impl Shard {
     fn rewrite(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
         // Most edits keep their expiry and most renewals its bucket. Leaving the wheel waits for the memory of both neighbours.
         let due = new.fields.expires_at.filter(|_| new.fields.kind == Kind::Value);
-        let stays_due = due
-            .zip(record::due(self.entries.head(at)))
-            .is_some_and(|(new, old)| self.wheel.shares_bucket(new, old));
-        if !stays_due {
+        let was_due = record::due(self.entries.head(at));
+        let stays_due = due.zip(was_due).is_some_and(|(new, old)| self.wheel.shares_bucket(new, old));
+        let changes_bucket = !stays_due && due.or(was_due).is_some();
+        if changes_bucket {
             self.forget_due(at);
         }
         self.prefixes.remove(&self.entries, at);
         let replaced = self.entries.replace(at, new, stays_due);
         let at = replaced.map_or(at, |(at, _)| at);
         self.prefixes.add(&self.entries, at);
-        if !stays_due {
+        if changes_bucket {
             self.wheel.add(&mut self.entries, at);
         }
         replaced

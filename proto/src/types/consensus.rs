@@ -120,13 +120,20 @@ impl Patch {
     /// The edit of the round of `ballot`; `None` if the patch does not fit `base`.
     #[must_use]
     pub fn apply(&self, base: &Entry, ballot: Tag) -> Option<Entry> {
-        let base = base.value()?;
-        let value = match base.collection() {
-            Some(collection) => collection.patched(&self.splices)?.try_into().ok()?,
+        self.apply_to(base.value()?.clone(), ballot)
+    }
+
+    /// Like [`Patch::apply`], but copies only those parts of the base's `value` that others share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn apply_to(&self, mut value: Value, ballot: Tag) -> Option<Entry> {
+        match value.collection_mut() {
+            Some(it) => it.patch(&self.splices).filter(|()| it.size() <= super::MAX_COLLECTION_BYTES)?,
             None => {
-                self.splices.iter().try_fold(base.clone(), |string, splice| splice.apply_to_string(string))?
+                value =
+                    self.splices.iter().try_fold(value, |string, splice| splice.apply_to_string(string))?
             }
-        };
+        }
         Some(Entry::edit(self.tag, ballot, Some((value, self.key_expiry))))
     }
 

@@ -302,11 +302,11 @@ impl Entry {
     pub fn edit(tag: Tag, ballot: Tag, value: Option<(Value, Option<UnixMillis>)>) -> Self {
         let entry = match value {
             Some((mut value, key_expiry)) => {
-                let last_field = value.collection_mut().and_then(|collection| {
-                    let last_field = collection.last_expiry();
-                    collection.key_expiry = last_field.and(key_expiry);
-                    last_field
-                });
+                let last_field = value.collection().and_then(super::Collection::last_expiry);
+                let kept = last_field.and(key_expiry);
+                if value.collection().is_some_and(|it| it.key_expiry != kept) {
+                    value.collection_mut().into_iter().for_each(|collection| collection.key_expiry = kept);
+                }
                 Self::live(tag, Version::EDIT, key_expiry.into_iter().chain(last_field).min(), value)
             }
             None => Self::marker(tag, Version::EDIT, None),

@@ -26,8 +26,8 @@ pub trait Resend: Send + Sync {
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
 
-    /// Notes that an owner has stored the edits of `ballot`.
-    fn confirm_edits(&self, vnode: Vnode, ballot: Tag);
+    /// Notes that an owner has `stored` the edits of these ballots.
+    fn confirm_edits(&self, stored: Vec<(Vnode, Tag)>);
 
     /// Follows up edits that `owner` has not stored. It `is_reached` if it has answered.
     fn follow_up_edits(&self, owner: &NodeId, edits: Edits, is_reached: bool);
@@ -77,10 +77,10 @@ impl Flight {
 
     /// Hands on the writes that need more, and wakes each waiting connection once.
     pub(super) fn land(&mut self, outcome: Outcome) {
-        if let Some((_, resend)) = &self.resend {
+        if let Some((_, resend)) = self.resend.as_ref().filter(|_| !self.edits.is_empty()) {
             let stored =
                 self.edits.iter().filter(|it| matches!(answer(&outcome, it.0), Ok(Answer::Written(_))));
-            stored.for_each(|&(_, vnode, ballot)| resend.confirm_edits(vnode, ballot));
+            resend.confirm_edits(stored.map(|&(_, vnode, ballot)| (vnode, ballot)).collect());
         }
         // The operations have left the processor's cache by now, so it reads them only if it must.
         let may_need_more = |place| {

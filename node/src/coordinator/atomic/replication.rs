@@ -99,20 +99,18 @@ impl Leader {
         }
     }
 
-    /// Notes that another owner has stored the edits of `ballot`. While the owners change, that makes no quorum.
-    #[inline]
-    pub(in crate::coordinator) fn note_stored(&self, vnode: Vnode, ballot: Tag) {
-        if self.replicas.local.cluster.glance().is_changing(vnode) {
-            self.sync(vnode);
-        } else {
-            self.confirm(vnode, ballot);
-        }
+    /// Notes that another owner has `stored` the edits of these ballots. While the owners change, that makes no quorum.
+    pub(in crate::coordinator) fn note_stored(&self, mut stored: Vec<(Vnode, Tag)>) {
+        let view = self.replicas.local.cluster.view();
+        stored.extract_if(.., |(vnode, _)| view.is_changing(*vnode)).for_each(|(vnode, _)| self.sync(vnode));
+        self.confirm(&stored);
     }
 
-    /// Lets the edits up to `through` spread, now that every successor will find them.
-    pub(super) fn confirm(&self, vnode: Vnode, through: Tag) {
+    /// Lets the edits up to these ballots spread, now that every successor will find them.
+    pub(super) fn confirm(&self, through: &[(Vnode, Tag)]) {
+        let spreads = |it: &Unconfirmed| self.regions.get().is_some() || !it.missed_by.is_empty();
         for Unconfirmed { key, edit, missed_by, .. } in
-            &self.replicas.local.acceptor().take_tail(vnode, through)
+            &self.replicas.local.acceptor().take_tails(through, spreads)
         {
             self.regions.get().iter().for_each(|regions| regions.copy(key, edit));
             missed_by.iter().for_each(|node| _ = self.hints.store(node, key, edit));

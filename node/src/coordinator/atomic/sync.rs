@@ -66,11 +66,11 @@ impl Leader {
                 .filter(|it| tail.contains(it) && it.writer() == tail.end().writer())
                 .max();
             if term.is_none() && evidence.may_have_successor(*tail.end()) {
-                stored.into_iter().for_each(|ballot| self.confirm(vnode, ballot));
+                stored.into_iter().for_each(|ballot| self.confirm(&[(vnode, ballot)]));
                 acceptor.discard_tail(vnode);
                 return Proposal::default();
             }
-            stored.into_iter().for_each(|ballot| self.note_stored(vnode, ballot));
+            stored.into_iter().for_each(|ballot| self.note_stored(vec![(vnode, ballot)]));
         }
         let (tail, mut proposal) = (acceptor.tail(vnode), Proposal::default());
         let is_unconfirmed = |ballot: Tag| tail.as_ref().is_some_and(|it| it.contains(&ballot));
@@ -89,7 +89,7 @@ impl Leader {
             proposal.edits.extend(base.entry.map(|it| (key.clone(), renewed(it, evidence.ballot))));
         }
         if !proposal.is_transaction {
-            tail.into_iter().for_each(|it| self.confirm(vnode, *it.end()));
+            tail.into_iter().for_each(|it| self.confirm(&[(vnode, *it.end())]));
             return proposal;
         }
         if local.store.can_fill_up() && !mutant::leases_when_full() {

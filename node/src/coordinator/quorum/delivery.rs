@@ -125,8 +125,10 @@ impl Deliveries {
 }
 
 impl Resend for Deliveries {
-    fn confirm_edits(&self, vnode: Vnode, ballot: Tag) {
-        self.leader.upgrade().iter().for_each(|leader| leader.note_stored(vnode, ballot));
+    fn confirm_edits(&self, stored: Vec<(Vnode, Tag)>) {
+        if let Some(leader) = self.leader.upgrade() {
+            leader.note_stored(stored);
+        }
     }
 
     fn follow_up_edits(&self, node: &NodeId, edits: Edits, is_reached: bool) {

@@ -164,10 +164,8 @@ impl Acceptor<'_> {
 
     /// The edits that the patches of a round stand for.
     pub(super) fn patched(&self, accept: &Accept, now: UnixMillis) -> Result<Vec<(Key, Entry)>, Refusal> {
-        if accept.patches.is_empty() {
-            return Ok(Vec::new());
-        }
-        let edits = accept.patches.iter().map(|patch| {
+        let mut edits = Vec::with_capacity(accept.patches.len());
+        for patch in &accept.patches {
             // Among several keys, only the hash tells whose base it is.
             let told = keys(accept).all(|it| *it == patch.key).then_some(patch.base);
             let is_base = |key, held: &Entry| {
@@ -175,14 +173,16 @@ impl Acceptor<'_> {
             };
             let base_at = |key| self.store.peek(accept.vnode, key, now).filter(|held| is_base(key, held));
             // The value may have been renamed.
-            let base = base_at(&patch.key)
-                .or_else(|| keys(accept).filter(|it| **it != patch.key).find_map(base_at))?;
-            Some((patch.key.clone(), patch.apply(&base, accept.ballot.tag)?))
-        });
-        edits
-            .collect::<Option<_>>()
-            .ok_or(Refusal::LacksBase)
-            .inspect_err(|_| sometimes("patch without its base"))
+            let base =
+                base_at(&patch.key).or_else(|| keys(accept).filter(|it| **it != patch.key).find_map(base_at));
+            let Some(edit) = base.and_then(|base| patch.apply_to(base.into_value()?, accept.ballot.tag))
+            else {
+                sometimes("patch without its base");
+                return Err(Refusal::LacksBase);
+            };
+            edits.push((patch.key.clone(), edit));
+        }
+        Ok(edits)
     }
 
     /// Checks the leader's fence and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins

@@ -3,12 +3,14 @@
 use super::{
     Acceptor, Term, Unconfirmed,
     acceptor::{keys, oversized_last},
+    promises::Promises,
 };
 use crate::{
     limits,
     replica::local::{has_sole_owner, owns},
     store::{Found, Sight},
 };
+use parking_lot::MutexGuard;
 use shoal_membership::{ClusterView, hooks::always};
 use shoal_peer::batch::Edits;
 use shoal_proto::types::{
@@ -213,8 +215,7 @@ impl Acceptor<'_> {
             return false;
         }
         let followed = *promises.followed(vnode);
-        drop(promises);
-        self.note_receipts(accept, *previous);
+        self.note_receipts(promises, accept, *previous);
         // Under a lower floor, an edit could bring back a key whose tombstone this owner has dropped.
         let patched = self.patched(accept, now).ok().filter(|_| ballot.floor >= self.store.edit_floor(vnode));
         let is_stored = patched.is_some_and(|patched| {
@@ -235,9 +236,8 @@ impl Acceptor<'_> {
     }
 
     /// Keeps the receipts of an edit in place. Later edits build on it, so this owner must know if it lacks any.
-    fn note_receipts(&self, accept: &Accept, previous: Option<Tag>) {
+    fn note_receipts(&self, mut promises: MutexGuard<'_, Promises>, accept: &Accept, previous: Option<Tag>) {
         let (vnode, ballot) = (accept.vnode, accept.ballot.tag);
-        let mut promises = self.lanes.promises(vnode);
         let (last, has_receipts) = (*promises.in_place_receipt(vnode), !accept.receipts.is_empty());
         let is_late = has_receipts && promises.last_accepted(vnode) > Some(ballot);
         promises

@@ -84,6 +84,7 @@ impl Promises {
             prefetch_index(slice::from_ref(&state.served), 0);
         }
         self.transactions.prefetch(vnode);
+        self.tails.prefetch(vnode);
     }
 
     /// Reads where the next receipt of `vnode` will be listed, so that it is cached.
@@ -310,12 +311,19 @@ impl Promises {
         self.vnodes.get(usize::from(vnode.0))?.as_deref()
     }
 
+    #[inline]
     fn of(&mut self, vnode: Vnode) -> &mut VnodePromises {
-        let number = usize::from(vnode.0);
-        if self.vnodes.len() <= number {
-            self.vnodes.resize_with(number + 1, || None);
+        if self.get(vnode).is_none() {
+            self.add(vnode);
         }
-        self.vnodes[number].get_or_insert_default()
+        self.vnodes[usize::from(vnode.0)].as_mut().expect("it has been added")
+    }
+
+    #[cold]
+    fn add(&mut self, vnode: Vnode) {
+        let number = usize::from(vnode.0);
+        self.vnodes.resize_with(self.vnodes.len().max(number + 1), || None);
+        self.vnodes[number].get_or_insert_default();
     }
 }
 

@@ -4,6 +4,7 @@
 //! all edits before it, too. Until then the leader keeps what the edit has replaced, so that it can take the edit back.
 
 use crate::{limits, store::Found};
+use prefetch_index::prefetch_index;
 use shoal_membership::hooks::always;
 use shoal_proto::types::{Entry, Key, NodeId, Receipt, Tag, UnixMillis, Value, Vnode};
 use std::{
@@ -76,6 +77,11 @@ impl Tails {
     pub(super) fn ballots(&self, vnode: Vnode) -> Option<RangeInclusive<Tag>> {
         let edits = &self.get(vnode)?.edits;
         Some(edits.front()?.ballot..=edits.back()?.ballot)
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self, vnode: Vnode) {
+        prefetch_index(&self.each, usize::from(vnode.0));
     }
 
     /// Its edits, the oldest first.

@@ -3,10 +3,9 @@
 //! Hints, repairs and copies for regions travel key by key. With an unconfirmed edit they would merge two histories.
 
 use super::{Acceptor, Unconfirmed};
-use crate::{mutant, store::Found};
+use crate::{limits, mutant, store::Found};
 use shoal_proto::types::{Entry, Key, Listed, NodeId, Receipt, Tag, UnixMillis, Version, Vnode};
-use smallvec::SmallVec;
-use std::{collections::BTreeSet, iter, ops::RangeInclusive, sync::Arc};
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 impl Acceptor<'_> {
     /// The first and the last ballot of the unconfirmed edits of `vnode`.
@@ -31,11 +30,26 @@ impl Acceptor<'_> {
         vnodes
     }
 
-    /// Takes the edits up to `through` out of the tail.
-    #[inline]
-    pub(crate) fn take_tail(&self, vnode: Vnode, through: Tag) -> SmallVec<[Unconfirmed; 1]> {
-        let mut promises = self.lanes.promises(vnode);
-        iter::from_fn(|| promises.tails.pop(vnode, through)).collect()
+    /// Takes out the edits of each vnode up to its ballot, and returns those that are `needed`. Vnodes of one lane share a lock.
+    pub(crate) fn take_tails(
+        &self,
+        confirmed: &[(Vnode, Tag)],
+        needed: impl Fn(&Unconfirmed) -> bool,
+    ) -> Vec<Unconfirmed> {
+        let mut taken = Vec::new();
+        let of_one_lane = confirmed.chunk_by(|a, b| self.lanes.of(a.0) == self.lanes.of(b.0));
+        for some in of_one_lane.flat_map(|all| all.chunks(limits::PREFETCHED)) {
+            let tails = &mut self.lanes.promises(some[0].0).tails;
+            some.iter().for_each(|(vnode, _)| tails.prefetch(*vnode));
+            for &(vnode, through) in some {
+                while let Some(edit) = tails.pop(vnode, through) {
+                    if needed(&edit) {
+                        taken.push(edit);
+                    }
+                }
+            }
+        }
+        taken
     }
 
     /// Notes that `owner` lacks the edits of `ballot`. False if they have left the tail.
@@ -111,7 +125,7 @@ impl Acceptor<'_> {
         self.lanes.promises(vnode).tails.close(vnode);
         let Some(ballots) = self.tail(vnode) else { return };
         let (view, now) = (self.local.cluster.view(), self.local.now());
-        let mut edits = self.take_tail(vnode, *ballots.end());
+        let mut edits = self.take_tails(&[(vnode, *ballots.end())], |_| true);
         self.lanes.promises(vnode).note_rival(vnode, *ballots.end());
         *self.lanes.promises(vnode).tails.discarded(vnode) = Some(ballots.clone());
         self.local.vnodes.losses.note_discarded(now);

@@ -1,6 +1,6 @@
 //! The difference between two versions of a collection. It skips the nodes that they share, so it costs as much as the change.
 
-use super::{Collection, sequence::Sequence};
+use super::{Collection, element::Packed, sequence::Sequence};
 use crate::types::{PAGE_BYTES, Value};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub struct Splice {
 }
 
 /// Bytes that are compared at once.
-const BLOCK: usize = 256;
+const BLOCK: usize = 32;
 
 impl Splice {
     /// The splices that turn one string into another: one for each page that an edit has changed, if they share the others.
@@ -35,11 +35,9 @@ impl Splice {
 
     /// Replaces what lies between the bytes that both parts at `place` begin and end with. `None` if they are equal.
     fn between(place: usize, old: &[u8], new: &[u8]) -> Option<Self> {
-        let head = alike(old.chunks(BLOCK), new.chunks(BLOCK));
-        let head = head + alike(old[head..].chunks(1), new[head..].chunks(1));
+        let head = common_prefix(old, new);
         let (old, new) = (&old[head..], &new[head..]);
-        let tail = alike(old.rchunks(BLOCK), new.rchunks(BLOCK));
-        let tail = tail + alike(old[..old.len() - tail].rchunks(1), new[..new.len() - tail].rchunks(1));
+        let tail = common_suffix(old, new);
         let (removed, inserted) =
             ((old.len() - tail) as u32, Bytes::copy_from_slice(&new[..new.len() - tail]));
         let changes = removed > 0 || !inserted.is_empty();
@@ -58,9 +56,19 @@ impl Splice {
     }
 }
 
-/// The bytes of the first pieces that are equal.
-fn alike<'a>(one: impl Iterator<Item = &'a [u8]>, other: impl Iterator<Item = &'a [u8]>) -> usize {
-    one.zip(other).take_while(|(a, b)| a == b).map(|(piece, _)| piece.len()).sum()
+fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    let len = BLOCK * alike(one.as_chunks::<BLOCK>().0.iter(), other.as_chunks().0.iter());
+    len + alike(one[len..].iter(), other[len..].iter())
+}
+
+fn common_suffix(one: &[u8], other: &[u8]) -> usize {
+    let len = BLOCK * alike(one.as_rchunks::<BLOCK>().1.iter().rev(), other.as_rchunks().1.iter().rev());
+    len + alike(one[..one.len() - len].iter().rev(), other[..other.len() - len].iter().rev())
+}
+
+/// How many of the first items are equal.
+fn alike<T: PartialEq>(one: impl Iterator<Item = T>, other: impl Iterator<Item = T>) -> usize {
+    one.zip(other).take_while(|(a, b)| a == b).count()
 }
 
 impl Collection {
@@ -76,11 +84,16 @@ impl Collection {
     #[must_use]
     pub fn patched(&self, splices: &[Splice]) -> Option<Self> {
         let mut patched = self.clone();
+        patched.patch(splices).map(|()| patched)
+    }
+
+    /// Applies `splices`. `None` if one does not fit, which leaves those before it applied.
+    pub(crate) fn patch(&mut self, splices: &[Splice]) -> Option<()> {
         for Splice { by_score, place, removed, inserted } in splices {
-            let sequence = if *by_score { &mut patched.by_score } else { &mut patched.elements };
+            let sequence = if *by_score { &mut self.by_score } else { &mut self.elements };
             sequence.splice_packed(*place as usize..place.checked_add(*removed)? as usize, inserted)?;
         }
-        Some(patched)
+        Some(())
     }
 }
 
@@ -101,9 +114,13 @@ pub(super) fn visit_unshared(
     visit: impl FnMut(Unshared<'_>),
 ) {
     let mut difference = Difference { by_score: false, place: 0, nodes_left: most_nodes, visit };
-    difference.compare(&[&old.elements], &[&new.elements]);
-    (difference.by_score, difference.place) = (true, 0);
-    difference.compare(&[&old.by_score], &[&new.by_score]);
+    for (by_score, old, new) in [(false, &old.elements, &new.elements), (true, &old.by_score, &new.by_score)]
+    {
+        if old.address() != new.address() {
+            (difference.by_score, difference.place) = (by_score, 0);
+            difference.descend(&[old], &[new]);
+        }
+    }
 }
 
 struct Difference<F> {
@@ -143,15 +160,48 @@ impl<F: FnMut(Unshared<'_>)> Difference<F> {
 
 /// Replaces what lies between the elements that both rows of leaves begin and end with.
 fn splice(leaves: &Unshared<'_>) -> Splice {
-    let (old, new) = (packed_elements(leaves.old), packed_elements(leaves.new));
-    let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
-    let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
+    let (kept, removed, inserted) = match (leaves.old, leaves.new) {
+        ([old], [new]) => between_leaves(old.packed(), new.packed()),
+        (old, new) => between_elements(&packed_elements(old), &packed_elements(new)),
+    };
     Splice {
         by_score: leaves.by_score,
-        place: (leaves.place + head) as u32,
-        removed: (old.len() - head - tail) as u32,
-        inserted: new[head..new.len() - tail].concat().into(),
+        place: (leaves.place + kept) as u32,
+        removed: removed as u32,
+        inserted,
     }
+}
+
+/// How many elements stay at the front, how many go behind them, and those that come.
+type Change = (usize, usize, Bytes);
+
+fn between_elements(old: &[&[u8]], new: &[&[u8]]) -> Change {
+    let head = alike(old.iter(), new.iter());
+    let tail = alike(old[head..].iter().rev(), new[head..].iter().rev());
+    (head, old.len() - head - tail, new[head..new.len() - tail].concat().into())
+}
+
+/// Most edits change one leaf. Comparing its bytes spares the decoding of most elements.
+fn between_leaves(mut old: Packed<'_>, new: Packed<'_>) -> Change {
+    let (prefix, mut kept, mut start) = (common_prefix(old.0, new.0), 0, 0);
+    let mut front = Packed(&old.0[..prefix]);
+    while let len @ 1.. = front.split_first().len() {
+        (kept, start) = (kept + 1, start + len);
+    }
+    let (changed, mut removed) = (&new.0[start..], 0);
+    let mut new = Packed(changed);
+    old.0 = &old.0[start..];
+    let suffix = common_suffix(old.0, new.0);
+    // Equal bytes are equal elements only from a point at which an element begins in both.
+    while old.0.len() != new.0.len() || old.0.len() > suffix {
+        if old.0.len() >= new.0.len() {
+            old.next();
+            removed += 1;
+        } else {
+            new.next();
+        }
+    }
+    (kept, removed, Bytes::copy_from_slice(&changed[..changed.len() - new.0.len()]))
 }
 
 /// The row with its nodes of this height replaced by their children.

@@ -268,10 +268,8 @@ impl Collection {
     #[must_use]
     pub fn decode(encoded: &[u8]) -> Option<Self> {
         let (value_type, key_expiry, [elements, by_score]) = parts(encoded)?;
-        let mut collection = Self { key_expiry, ..Self::new(value_type) };
-        collection.elements.splice_packed(0..0, elements)?;
-        collection.by_score.splice_packed(0..0, by_score)?;
-        Some(collection)
+        let (elements, by_score) = (Sequence::unpack(elements)?, Sequence::unpack(by_score)?);
+        Some(Self { value_type, elements, by_score, key_expiry, absent: None })
     }
 
     /// The same for bytes from a node, which may be a reference.
@@ -290,8 +288,8 @@ impl Collection {
     /// Where the element of this name is or belongs, and that element.
     fn find(&self, name: &[u8]) -> (Spot, Option<Element<'_>>) {
         if self.is_small() {
-            let found = self.elements.iter().enumerate().find(|(_, element)| element.name == name);
-            return found.map_or((self.elements.len().into(), None), |(place, it)| (place.into(), Some(it)));
+            let found = self.elements.find(&|element| element.name == name);
+            return found.map_or((self.elements.len().into(), None), |(spot, it)| (spot, Some(it)));
         }
         let wanted = order(name);
         let (end, last) =

@@ -125,6 +125,32 @@ impl Sequence {
         }
     }
 
+    /// The first element that `is_wanted`, among elements in any order.
+    pub(super) fn find(&self, is_wanted: &impl Fn(Element<'_>) -> bool) -> Option<(Spot, Element<'_>)> {
+        let (mut rest, mut place) = (self.packed(), 0);
+        for child in self.children() {
+            if let Some((spot, found)) = child.find(is_wanted) {
+                return Some((Spot { place: place + spot.place, ..spot }, found));
+            }
+            place += child.len;
+        }
+        loop {
+            let (offset, element) = (Some(self.bytes - rest.0.len()), rest.next()?);
+            if is_wanted(element) {
+                return Some((Spot { place, offset }, element));
+            }
+            place += 1;
+        }
+    }
+
+    /// The sequence of bytes from elsewhere. `None` if they are no elements.
+    #[inline]
+    pub(super) fn unpack(packed: &[u8]) -> Option<Self> {
+        let mut sequence = Self::leaf(packed, Packed(packed).checked_count()?);
+        sequence.split_root();
+        Some(sequence)
+    }
+
     /// Puts `elements` where those at `places` are.
     pub(super) fn splice<'a>(
         &mut self,
@@ -155,11 +181,16 @@ impl Sequence {
             return;
         }
         self.splice_within(from, removed, packed, count);
-        while self.is_overfull() {
-            *self = Self::branch(self.split().into());
-        }
+        self.split_root();
         while let [only] = self.children() {
             *self = only.clone();
+        }
+    }
+
+    #[inline]
+    fn split_root(&mut self) {
+        while self.is_overfull() {
+            *self = Self::branch(self.split().into());
         }
     }
 
@@ -291,14 +322,18 @@ impl Sequence {
         let len = self.len - removed + count;
         *self = match std::mem::take(&mut self.node) {
             Node::Empty => Self::leaf(packed, len),
-            Node::Leaf(old) => {
+            Node::Leaf(mut old) => {
                 // The end of one leaf is the start of the next.
                 let offset = from.offset.filter(|_| from.place > 0);
-                let (before, rest) =
-                    old.split_at(offset.unwrap_or_else(|| Packed(&old).split_off(from.place).len()));
-                let mut rest = Packed(rest);
-                rest.split_off(removed);
-                Self::leaf(&[before, packed, rest.0].concat(), len)
+                let start = offset.unwrap_or_else(|| Packed(&old).split_off(from.place).len());
+                let end = start + Packed(&old[start..]).split_off(removed).len();
+                // A counter or a timestamp mostly keeps its length, and a leaf that nobody shares then needs no copy.
+                if start > 0 && end - start == packed.len() {
+                    Arc::make_mut(&mut old)[start..end].copy_from_slice(packed);
+                    Self { len, node: Node::Leaf(old), ..*self }
+                } else {
+                    Self::leaf(&[&old[..start], packed, &old[end..]].concat(), len)
+                }
             }
             Node::Branch(mut shared) => {
                 let (children, mut start) = (Arc::make_mut(&mut shared), from.place);
