@@ -87,6 +87,8 @@ pub(crate) const FLASH_BUFFER_BYTES: RangeInclusive<u64> = 512 * 1024..=64 * 102
 pub(crate) const FLASH_READERS: usize = 8;
 /// Reads that wait for them. Further ones wait for a place.
 pub(crate) const FLASH_READS: usize = 1_024;
+/// The bytes of the values that all loads read at once. A larger load runs alone.
+pub(crate) const FLASH_LOAD_BYTES: usize = 16 * 1024 * 1024;
 /// A read fails once the device has finished none for this time, which leaves its request time to answer with a miss.
 pub(crate) const FLASH_READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// That time passes in so many steps. A pause of the whole process takes only one, and is not blamed on the device.

@@ -7,12 +7,12 @@
 use crate::{
     Store,
     cold::{Held, Stub},
-    fault,
+    fault, limits,
 };
 use futures::future::join_all;
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::{Entry, UnixMillis, Value};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, pin::pin};
 
 /// The values from flash that one operation has, and those that it lacks.
 #[derive(Default)]
@@ -69,6 +69,9 @@ impl Store {
         let mut stubs = std::mem::take(&mut loads.lacking);
         stubs.sort_unstable_by_key(|stub| stub.extent.position);
         stubs.dedup();
+        let bytes = stubs.iter().map(Stub::value_len).sum::<usize>().min(limits::FLASH_LOAD_BYTES);
+        // A device that hangs fills no memory, so loads do not queue for it.
+        let _room = flash.while_delivering(pin!(flash.load_room.acquire_many(bytes as u32))).await;
         for (stub, read) in stubs.iter().zip(join_all(stubs.iter().map(|stub| flash.read(stub))).await) {
             match read {
                 Ok(value) => drop(loads.values.insert(place(stub), value)),

@@ -54,7 +54,7 @@ use std::{
     },
 };
 use tokio::{
-    sync::Notify,
+    sync::{Notify, Semaphore},
     time::{Instant, timeout},
 };
 
@@ -111,6 +111,8 @@ pub(crate) struct Flash {
     has_batch: Notify,
     /// Wakes those that wait for room in the buffer.
     has_written: Notify,
+    /// A permit for each byte that loads may read. Their callers can count a value only once they have it.
+    load_room: Semaphore,
     counters: Counters,
     complaints: Mutex<LogGate>,
 }
@@ -188,18 +190,23 @@ impl Flash {
         self.open(stub, record?)
     }
 
+    async fn await_device(&self, read: BoxFuture<'_, io::Result<Vec<u8>>>) -> io::Result<Vec<u8>> {
+        let record = self.while_delivering(read).await.ok_or(io::ErrorKind::TimedOut)?;
+        record.inspect(|_| _ = self.counters.delivered.fetch_add(1, Relaxed))
+    }
+
     /// Waits for as long as the device finishes other reads: it is busy then, and evicting would only lose values.
-    async fn await_device(&self, mut read: BoxFuture<'_, io::Result<Vec<u8>>>) -> io::Result<Vec<u8>> {
+    async fn while_delivering<T>(&self, mut event: impl Future<Output = T> + Unpin) -> Option<T> {
         let (delivered, mut silent_steps) = (&self.counters.delivered, 0);
         while silent_steps < limits::FLASH_READ_STEPS {
             let before = delivered.load(Relaxed);
-            match timeout(limits::FLASH_READ_TIMEOUT / limits::FLASH_READ_STEPS, &mut read).await {
-                Ok(record) => return record.inspect(|_| _ = delivered.fetch_add(1, Relaxed)),
+            match timeout(limits::FLASH_READ_TIMEOUT / limits::FLASH_READ_STEPS, &mut event).await {
+                Ok(output) => return Some(output),
                 Err(_) if delivered.load(Relaxed) == before => silent_steps += 1,
                 Err(_) => silent_steps = 0,
             }
         }
-        Err(io::ErrorKind::TimedOut.into())
+        None
     }
 
     /// The value of a stub whose record is still in the write buffer.
@@ -253,6 +260,7 @@ impl Store {
             cipher: OnceLock::new(),
             has_batch: Notify::new(),
             has_written: Notify::new(),
+            load_room: Semaphore::new(limits::FLASH_LOAD_BYTES),
             counters: Counters::default(),
             complaints: Mutex::new(LogGate::new(limits::FLASH_LOGGED_AGAIN)),
         });

@@ -294,6 +294,23 @@ async fn a_value_that_changes_during_its_load_is_not_used() {
 }
 
 #[tokio::test]
+async fn loads_take_turns_beyond_their_bytes() {
+    let device = device(4 * MIB);
+    let store = lru_on_flash(&device);
+    fill(&store, 0..600).await;
+    let stub = store.try_read(HERE, &name(0), NOW).unwrap_err();
+    let load = || tokio::task::unconstrained(async { store.load(&mut Loads::of([stub].into_iter())).await });
+    device.fail(Some(Failure::Hangs));
+    let at_once = crate::limits::FLASH_LOAD_BYTES / stub.value_len();
+    let mut hanging = Vec::from_iter((0..at_once).map(|_| Box::pin(load())));
+    assert!(hanging.iter_mut().all(|it| it.now_or_never().is_none()));
+    device.fail(None);
+    assert!(load().now_or_never().is_none());
+    hanging.pop();
+    assert!(load().now_or_never().is_some());
+}
+
+#[tokio::test]
 async fn a_failed_read_evicts_its_value() {
     let device = device(4 * MIB);
     let store = lru_on_flash(&device);
