@@ -12,12 +12,15 @@
 //! more meanwhile. Those of one batch always wait for each other.
 //!
 //! [`overlap`] says which commands may be under way together. With `pipeline_order = "slot"`, [`slots`] applies that to each slot.
+//! The reads of a transaction overlap only in [`ordered_reads`].
 
 mod alone;
+mod answers;
 mod atomic_batch;
 pub(super) mod budget;
 pub(super) mod hold;
 mod keys;
+mod ordered_reads;
 mod overlap;
 mod oversized;
 mod quorum_batch;
@@ -45,10 +48,12 @@ use atomic_batch::AtomicBatch;
 use budget::{Budget, Share};
 use futures::{
     FutureExt as _, StreamExt as _,
+    channel::oneshot,
     future::{BoxFuture, ready},
     stream::FuturesOrdered,
 };
 use keys::{KeyHash, OpenKeys, Use};
+use ordered_reads::OrderedReads;
 use overlap::Overlap;
 use quorum_batch::QuorumBatch;
 use same_slot::SameSlotBatch;
@@ -75,6 +80,12 @@ pub(super) struct Pipeline<'a> {
     atomic_batch: AtomicBatch,
     /// It comes after the atomic batch.
     same_slot: SameSlotBatch,
+    /// They come after all that is running. While they gather, the batches are empty.
+    ordered_reads: OrderedReads,
+    /// Some have gathered since the pipeline was last empty.
+    has_ordered_reads: bool,
+    /// No answer leaves until this is dropped.
+    gate: Option<oneshot::Sender<()>>,
     keys: OpenKeys,
     overlap: Overlap,
     /// Present where order is kept only within each slot.
@@ -105,6 +116,8 @@ pub(super) enum Done {
     Answer(Answer, Share),
     /// There was no room for its values beside those before it: it is read again when it is its turn.
     Postponed(Box<Plan>),
+    /// Reads that begin when it is their turn.
+    Unread(OrderedReads),
     /// Several, in order.
     Parts(Vec<Done>),
     /// The window has room for the next command.
@@ -125,6 +138,9 @@ impl<'a> Pipeline<'a> {
             quorum_batch: None,
             atomic_batch: AtomicBatch::default(),
             same_slot: SameSlotBatch::default(),
+            ordered_reads: OrderedReads::default(),
+            has_ordered_reads: false,
+            gate: None,
             keys: OpenKeys::default(),
             overlap: Overlap::NoWrites,
             slots: None,
@@ -152,7 +168,12 @@ impl<'a> Pipeline<'a> {
 
     /// Commands that are under way.
     pub(super) fn len(&self) -> usize {
-        self.running.len()
+        self.running.len() - usize::from(self.gate.is_some())
+    }
+
+    /// Whether some of the commands under way may not have begun.
+    pub(super) fn may_have_unstarted(&self) -> bool {
+        !self.is_empty() && (self.orders_by_slot() || self.has_ordered_reads)
     }
 
     /// Bytes of commands that are under way, and of values that wait to be encoded.
@@ -386,6 +407,7 @@ impl<'a> Pipeline<'a> {
             self.end_quorum_batch();
             self.end_same_slot(dispatcher);
             self.end_atomic_batch(dispatcher);
+            self.end_ordered_reads();
             self.slots.iter_mut().for_each(|slots| slots.end_stretch());
         }
     }
@@ -395,32 +417,12 @@ impl<'a> Pipeline<'a> {
         self.backend.conclude(&mut self.tally);
     }
 
-    /// The next answer in order; `None` when the pipeline is empty.
-    pub(super) async fn next(&mut self) -> Option<Answer> {
-        let answer = loop {
-            match self.running.next().await {
-                None => break None,
-                Some(Done::Answer(answer, _share)) => break Some(answer),
-                Some(Done::Postponed(plan)) => self.read_again(*plan),
-                Some(Done::Admitted(permit)) => self.admission.reserved = Some(permit),
-                Some(Done::Passed(stretch)) => drop(stretch),
-                Some(Done::Parts(parts)) => {
-                    parts.into_iter().rev().for_each(|part| self.running.push_front(ready(part).boxed()));
-                }
-            }
-        };
-        if self.is_empty() {
-            self.forget();
-        }
-        answer
-    }
-
     /// Forgets what was under way.
     fn forget(&mut self) {
         self.admission.finish(self.admitted);
         self.keys.clear();
         self.slots.iter_mut().for_each(|slots| slots.clear());
-        (self.overlap, self.about_all) = (Overlap::NoWrites, false);
+        (self.overlap, self.about_all, self.has_ordered_reads) = (Overlap::NoWrites, false, false);
         (self.admitted, self.bytes) = (0, 0);
     }
 

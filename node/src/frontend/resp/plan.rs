@@ -8,7 +8,7 @@ pub(super) mod slices;
 
 use super::wire::writer::Protocol;
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions},
+    coordinator::{CoordinatorError, Job, RequestOptions},
     frontend::{Command, Reply},
 };
 use answer::Answer;
@@ -182,6 +182,12 @@ impl Terms {
         matches!(self.translate, TranslateReply::Standard | TranslateReply::Exists)
             && !self.mute
             && !self.with_outcome
+    }
+
+    /// `job` without its value, if the answer only tells whether there is one.
+    #[inline]
+    pub(super) fn narrow(&self, job: Job) -> Job {
+        if matches!(self.translate, TranslateReply::Exists) { Job::Exists } else { job }
     }
 
     /// A plan that runs `commands` again on these terms.

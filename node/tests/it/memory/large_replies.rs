@@ -1,4 +1,5 @@
-//! While stalled clients hold all of `client_memory`, gRPC, REST and memcached refuse every kind of large reply.
+//! While stalled clients hold all of `client_memory`, gRPC, REST and memcached refuse every kind of large reply. RESP counts
+//! the values that wait for a client.
 
 use crate::{
     protocols::databases::ask,
@@ -91,9 +92,8 @@ async fn is_served(listen: ListenAddresses, read: Read) -> bool {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_protocol_builds_a_large_reply_without_room() {
-    // The second node is a gateway, so its values come from a peer.
+/// The second node is a gateway, so its values come from a peer.
+async fn member_and_gateway() -> TestCluster {
     let mut cluster = TestCluster::prepare(2, |config| {
         (config.clients.client_memory, config.replicas) = (64 * MIB as u64, 1);
         config.seeds.truncate(1);
@@ -102,6 +102,12 @@ async fn no_protocol_builds_a_large_reply_without_room() {
         cluster.start_node(node).await;
     }
     cluster.wait_known().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_protocol_builds_a_large_reply_without_room() {
+    let cluster = member_and_gateway().await;
     let (mut writer, small) = (cluster.connect(0).await, "x".repeat(10_000));
     ask(&mut writer, &format!("SET string {}; SET filler {}", "x".repeat(3 * MIB), "x".repeat(2 * MIB)))
         .await;
@@ -129,4 +135,27 @@ async fn no_protocol_builds_a_large_reply_without_room() {
             eventually(&format!("{read:?} is served"), async || is_served(listen, read).await).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_values_that_arrive_for_a_resp_client_count_while_it_cannot_be_answered() {
+    let cluster = member_and_gateway().await;
+    let (mut writer, mut observer) = (cluster.connect(0).await, cluster.connect(1).await);
+    let (large, small) = ("x".repeat(8 * MIB), "x".repeat(3 * MIB));
+    ask(&mut writer, &format!("SET first {large}; SET string {small}; RPUSH list {small}")).await;
+    for read in ["GET string", "MGET string missing", "LRANGE list 0 -1", "GETRANGE string 0 -1"] {
+        let mut stalled = Raw::connect(cluster.resp(1)).await;
+        stalled.send(format!("CLIENT SETNAME stalled\r\nMGET first\r\n{read}\r\n").as_bytes()).await;
+        eventually(&format!("{read} counts"), async || {
+            held_for_stalled(&mut observer).await > Some(10 * MIB)
+        })
+        .await;
+        drop(stalled);
+        eventually("it has left", async || held_for_stalled(&mut observer).await.is_none()).await;
+    }
+}
+
+async fn held_for_stalled(observer: &mut redis::aio::MultiplexedConnection) -> Option<usize> {
+    let clients = ask(observer, "CLIENT LIST").await;
+    clients.split_once("name=stalled")?.1.split_once("tot-mem=")?.1.split(' ').next()?.parse().ok()
 }

@@ -281,3 +281,36 @@ async fn nodes_agree_on_leaders_before_gossip_believes_them_alive() {
 async fn measured(http: SocketAddr, name: &str) -> u64 {
     metric(&http_get(http, "/metrics").await.1, name)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_reads_of_a_transaction_find_no_flag_before_its_data() {
+    let cluster = start(5).await;
+    let (mut writer, mut reader) = (cluster.connect(0).await, cluster.connect(1).await);
+    // The reader's own copy of the data answers at once, while the flag comes from another node, behind many other keys.
+    let foreign = Vec::from_iter(foreign_keys(&cluster, 1).take(200));
+    let (flag, view) = (&foreign[199], cluster.node(1).local().cluster.view());
+    let is_own = |key: &String| view.is_owner(view.vnode_of(key.as_bytes()).unwrap());
+    let data = (0..).map(|number| format!("data{number}")).find(is_own).unwrap();
+    let mut transaction = redis::pipe();
+    foreign.iter().chain([&data]).for_each(|key| _ = transaction.atomic().cmd("GET").arg(key));
+
+    let write = async {
+        for number in 1.. {
+            check(&mut writer, &format!("CL ALL SET {data} {number}"), "OK").await;
+            check(&mut writer, &format!("CL ALL SET {flag} {number}"), "OK").await;
+        }
+    };
+    let read = async {
+        let (mut last, mut changes) = (None, 0);
+        while changes < 30 {
+            let found: Vec<Option<u64>> = transaction.query_async(&mut reader).await.unwrap();
+            assert!(found[199] <= found[200], "{:?}", &found[199..]);
+            changes += usize::from(std::mem::replace(&mut last, found[199]) != found[199]);
+        }
+    };
+    tokio::select! {
+        biased;
+        () = read => {}
+        () = write => {}
+    }
+}

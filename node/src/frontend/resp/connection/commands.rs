@@ -170,6 +170,7 @@ impl Connection<'_> {
                     }
                 }
                 Prepared::Plan(plan) if may_defer(&self.session, &self.pipeline, &plan) => self.defer(plan),
+                Prepared::Plan(plan) if self.may_read_in_order(&plan) => self.pipeline.read_in_order(plan),
                 prepared if self.pipeline.is_empty() => self.answer(prepared),
                 prepared => {
                     self.waiting = Some(prepared);
@@ -239,6 +240,13 @@ impl Connection<'_> {
             Phase::Running => self.pipeline.admits_in_transaction(plan),
             _ => self.pipeline.admits(plan),
         }
+    }
+
+    /// Whether `plan` is a read of a transaction that may begin later. The keys of a client with a cache are tracked as a read starts.
+    fn may_read_in_order(&self, plan: &Plan) -> bool {
+        self.session.transaction == Phase::Running
+            && self.session.tracking.is_none()
+            && self.pipeline.may_read_in_order(plan)
     }
 
     /// Starts a plan that was admitted. Returns its answer if that is known at once.

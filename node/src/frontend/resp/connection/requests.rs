@@ -141,7 +141,7 @@ impl Connection<'_> {
         }
         if self.session.transaction == Phase::Running {
             // It has to run to its end, and some of its commands may not have started yet.
-            if self.transaction.len() == 0 && self.pipeline.orders_by_slot() && !self.pipeline.is_empty() {
+            if self.transaction.len() == 0 && self.pipeline.may_have_unstarted() {
                 return None;
             }
             let Some(request) = self.transaction.pop() else {

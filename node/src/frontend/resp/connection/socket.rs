@@ -147,10 +147,12 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 Awaited::Request => prove_by.is_none(),
                 Awaited::Reader => held_until.is_none(),
             };
+            // A blocking command takes no element for a client that does not read.
+            let may_advance = !(idle || (full && pipeline.is_about_all() && pipeline.len() == 1));
             tokio::select! {
                 biased;
                 ending = &mut let_go => return Ok(ending),
-                answer = pipeline.next(), if !full && !pipeline.is_empty() => {
+                answer = pipeline.advance(full), if may_advance => {
                     connection.work += if was_backup { DUMP_WORK } else { 0 };
                     connection.put(answer);
                 }
@@ -222,7 +224,7 @@ impl Connection<'_> {
 
     /// Whether further requests stay in the socket: they could not run yet, and the clients hold much memory already.
     fn has_read_enough(&self) -> bool {
-        self.waiting.is_some()
+        (self.waiting.is_some() || self.has_begun_transaction())
             && !self.input.bytes.is_empty()
             && self.frontend.clients.exceed(self.frontend.live.client_memory() / READ_AHEAD_PART)
     }

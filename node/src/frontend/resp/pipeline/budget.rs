@@ -1,13 +1,20 @@
 use crate::limits;
 use std::sync::{
     Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
+
+/// The budget while the node's clients hold much memory. Reads then wait for their turn, so that a client that reads its replies is not
+/// disconnected.
+const TIGHT_BYTES: usize = 4 * limits::RESP_CHUNK_BYTES;
 
 /// Bounds the values one connection keeps alive between the coordinator's reply and its encoding, to about
 /// [`limits::RESP_OUTPUT_BYTES`].
 #[derive(Debug, Default)]
-pub(in crate::frontend::resp) struct Budget(AtomicUsize);
+pub(in crate::frontend::resp) struct Budget {
+    taken: AtomicUsize,
+    is_tight: AtomicBool,
+}
 
 /// A share of a budget, given back when dropped.
 #[derive(Debug)]
@@ -19,12 +26,21 @@ pub(in crate::frontend::resp) struct Share {
 impl Budget {
     /// Bytes that are taken.
     pub(in crate::frontend::resp) fn taken(&self) -> usize {
-        self.0.load(Relaxed)
+        self.taken.load(Relaxed)
     }
 
     /// Whether anything is left.
     pub(in crate::frontend::resp) fn has_room(&self) -> bool {
-        self.taken() < limits::RESP_OUTPUT_BYTES
+        self.taken() < self.limit()
+    }
+
+    /// Notes whether the node's clients hold much memory.
+    pub(in crate::frontend::resp) fn set_tight(&self, is_tight: bool) {
+        self.is_tight.store(is_tight, Relaxed);
+    }
+
+    fn limit(&self) -> usize {
+        if self.is_tight.load(Relaxed) { TIGHT_BYTES } else { limits::RESP_OUTPUT_BYTES }
     }
 }
 
@@ -42,9 +58,9 @@ impl Share {
     /// Takes `bytes` more if they are left; says whether they were.
     pub(in crate::frontend::resp) fn take(&mut self, bytes: usize) -> bool {
         let before = self.hold(bytes);
-        let fits = bytes == 0 || before + bytes <= limits::RESP_OUTPUT_BYTES;
+        let fits = bytes == 0 || before + bytes <= self.budget.limit();
         if !fits {
-            self.budget.0.fetch_sub(bytes, Relaxed);
+            self.budget.taken.fetch_sub(bytes, Relaxed);
             self.bytes -= bytes;
         }
         fits
@@ -54,7 +70,7 @@ impl Share {
     /// all had before.
     pub(in crate::frontend::resp) fn hold(&mut self, bytes: usize) -> usize {
         self.bytes += bytes;
-        self.budget.0.fetch_add(bytes, Relaxed)
+        self.budget.taken.fetch_add(bytes, Relaxed)
     }
 
     /// A share of its own for a part that takes `bytes` of this one.
@@ -70,7 +86,7 @@ impl Share {
 
     /// Gives everything back.
     pub(in crate::frontend::resp) fn clear(&mut self) {
-        self.budget.0.fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
+        self.budget.taken.fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
     }
 }
 
@@ -104,6 +120,8 @@ mod tests {
         drop(part);
         assert_eq!(budget.taken(), 1);
         b.clear();
-        assert_eq!(budget.0.load(Relaxed), 0);
+        assert_eq!(budget.taken(), 0);
+        budget.set_tight(true);
+        assert!(b.take(TIGHT_BYTES) && !b.take(1));
     }
 }

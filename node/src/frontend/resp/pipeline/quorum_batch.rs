@@ -16,7 +16,7 @@ use crate::{
         resp::{
             RespFrontend,
             plan::{
-                Plan, Terms, TranslateReply,
+                Plan, Terms,
                 answer::{Answer, write_output},
             },
             session::Session,
@@ -185,7 +185,7 @@ impl<'a> Pipeline<'a> {
     /// Adds a job that was admitted.
     #[inline]
     pub(super) fn add_job(&mut self, dispatcher: &'a Dispatcher, key: Key, job: Job, terms: &Terms) -> bool {
-        let job = if matches!(terms.translate, TranslateReply::Exists) { Job::Exists } else { job };
+        let job = terms.narrow(job);
         let hash = KeyHash::of(key.as_bytes());
         self.add(dispatcher, (terms.name, terms.protocol), hash, |requests| match job {
             Job::Expire(_) if requests.is_setting(&key) => requests.add_after_last(key, job, &terms.options),

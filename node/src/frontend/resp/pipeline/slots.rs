@@ -289,7 +289,7 @@ impl Stretch {
 impl Done {
     fn has_postponed(&self) -> bool {
         match self {
-            Self::Postponed(_) => true,
+            Self::Postponed(_) | Self::Unread(_) => true,
             Self::Parts(parts) => parts.iter().any(Self::has_postponed),
             Self::Answer(..) | Self::Admitted(_) | Self::Passed(_) => false,
         }

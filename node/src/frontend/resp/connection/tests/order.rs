@@ -54,6 +54,18 @@ async fn a_transaction_on_several_slots_starts_each_command_after_the_last_has_e
     }
 }
 
+#[tokio::test]
+async fn the_reads_of_a_transaction_overlap_and_nothing_overtakes_them() {
+    let cluster = Cluster::paused().await;
+    let reads = "MULTI; GET far1; GET far2; HGET far3 f; GET near; EXEC";
+    runs_in_stages(&cluster, reads, &[&["far1"], &["far2", "far3"]]).await;
+    for lines in
+        ["MULTI; GET far1; GET far2; SET far3 1; EXEC", "MULTI; GET far1; GET far2; EXEC; SET far3 1"]
+    {
+        runs_in_stages(&cluster, lines, &[&["far1"], &["far2"], &["far3"]]).await;
+    }
+}
+
 /// A paused cluster that keeps order only within each slot.
 async fn by_slot() -> Cluster {
     let cluster = Cluster::paused().await;
