@@ -41,6 +41,7 @@ const SCRIPTED: &[(&str, &str)] = &[
     ("flash write failed", "flash-without-space"),
     ("job redelivered", "death-after-a-pop"),
     ("lease of a minority lapsed", "two-of-five-split-off"),
+    ("older copy mended in the background", "sampled-read-of-a-missed-write"),
     ("owner caught up for fewer copies", "down-to-one-copy"),
     ("rebuild had no room", "restart-with-too-little-memory"),
     ("subscriber connected again", "death-after-a-pop"),

@@ -6,7 +6,7 @@ use crate::{
     history::{Action, Answer, History, Operation, SimTime},
     snapshot::Snapshot,
 };
-use shoal_proto::types::{Consistency, Entry, Tag, UnixMillis, Value, Version};
+use shoal_proto::types::{Consistency, Entry, Tag, UnixMillis, Value};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 pub(crate) const CLOCK_BOUND_MS: u64 = 200;

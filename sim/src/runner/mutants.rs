@@ -14,7 +14,6 @@ use std::{
     collections::BTreeMap,
     iter,
     ops::RangeInclusive,
-    process::Command,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 

@@ -2,8 +2,9 @@
 //!
 //! `sim/tests/simulation.rs` says which situation each is to meet.
 
-use super::{Play, Script, delete, leap, ms, read, script, unheard_by, with_a_gateway, write};
+use super::{Play, Script, at, calm, delete, leap, ms, read, script, unheard_by, with_a_gateway, write};
 use crate::{fault::Step, options::Options, plan::Episode};
+use shoal_proto::types::Consistency;
 use std::time::Duration;
 
 pub(super) const SCRIPTS: &[Script] = &[
@@ -21,6 +22,13 @@ pub(super) const SCRIPTS: &[Script] = &[
         .steps(|| {
             let silent = unheard_by(&[3], [vec![Step::BeginJoin(3)], ms(6_000)].concat());
             vec![write(0), silent, read(1)]
+        }),
+    // The write is older than a timeout, and too young for anti-entropy.
+    script("sampled-read-of-a-missed-write", &[])
+        .on(|options| Options { sampled_reads: 1, ..calm(options) })
+        .steps(|| {
+            let reads = [ms(200), at(Consistency::One, read(0))].concat().repeat(6);
+            vec![write(0), unheard_by(&[2], write(0)), reads]
         }),
     // Node 1 has not seen the tag of the write, which is ahead of its clock.
     script("deletion-by-a-slow-clock", &[])

@@ -98,7 +98,7 @@ fn late_increments_are_found_among_many_writes_in_doubt() {
     let verdict = |count, orders| verdict(&before, (4..5, ONE_MORE, Number(count)), orders);
     assert_eq!(verdict(5_031, linearizable::ORDERS), None);
     assert_eq!(verdict(5_032, linearizable::ORDERS), Some(linearizable::NO_ORDER));
-    assert_eq!(verdict(5_031, 10), Some(linearizable::GAVE_UP));
+    assert_eq!(verdict(5_031, 1), Some(linearizable::GAVE_UP));
 }
 
 /// An owner that is out of memory leaves many writes in doubt, and `EXISTS` does not tell which has taken effect.
