@@ -7,7 +7,7 @@ use super::{
     Part::{self, Cluster, Fault},
     Trait::*,
 };
-use crate::fault::FaultKind::{self, DieJoining, GossipCut, LeaveAndJoin, Spikes, TwoAtOnce};
+use crate::fault::FaultKind::{self, DieJoining, LeaveAndJoin, TwoAtOnce};
 
 /// Why no run has both parts, if there is a reason.
 pub(crate) fn why_senseless(one: Part, other: Part) -> Option<&'static str> {
@@ -32,9 +32,6 @@ pub(crate) fn why_senseless(one: Part, other: Part) -> Option<&'static str> {
             "a queue that may be evicted promises nothing"
         }
         (Part::Load(Load::Queues), Part::Load(Load::Flushes)) => "a flush deletes the consumer group",
-        (Fault(Steps(Spikes | GossipCut)), Fault(Episode(Clones))) => {
-            "a copy rightly takes the place of an original that seems cut off"
-        }
         _ => return None,
     })
 }
