@@ -33,6 +33,8 @@ pub(in crate::frontend::resp) struct OrderedReads {
     reads: Vec<Read>,
     /// How many the next pass tries. `None` before the first.
     width: Option<usize>,
+    /// The last pass has not waited for all its values, so they may still fill the links.
+    has_abandoned: bool,
 }
 
 struct Read {
@@ -111,7 +113,7 @@ impl OrderedReads {
         }
     }
 
-    /// Runs as many reads as there are `waits`, and answers at least the first.
+    /// Runs as many reads as there are `waits`, and answers those at the front that are in order.
     async fn pass(mut self, dispatcher: &Dispatcher, waits: Vec<Waited<'_>>, mut share: Share) -> Done {
         let mut batch = dispatcher.coordinator.batch(dispatcher.coordinator.known_micros(), waits.len());
         for Read { command, terms, .. } in &self.reads[..waits.len()] {
@@ -127,9 +129,10 @@ impl OrderedReads {
         }
         share.clear();
         let answered = self.count_in_order(&batch);
+        self.has_abandoned = batch.is_waiting();
         // Keys that keep changing would waste most of a wide pass.
         let growth = if answered == waits.len() { GROWTH } else { 2 };
-        self.width = Some((answered * PASS_BYTES / batch.bytes().max(1)).clamp(1, answered * growth));
+        self.width = Some((answered * PASS_BYTES / batch.bytes().max(1)).min(answered * growth).max(1));
         let reads = self.reads.drain(..answered).zip(waits).enumerate();
         let mut parts = Vec::from_iter(reads.map(|(number, (read, waited))| {
             let answer = read.terms.answer(dispatcher.take_reply(&mut batch, number), dispatcher.now());
@@ -148,7 +151,9 @@ impl OrderedReads {
             match batch.error(number) {
                 None if batch.waits_for(number) => count = count.min(number),
                 // It may only have waited behind the values of the others.
-                Some(CoordinatorError::Timeout { .. }) if number > 0 => count = count.min(number),
+                Some(CoordinatorError::Timeout { .. }) if number > 0 || self.has_abandoned => {
+                    count = count.min(number)
+                }
                 Some(_) => {}
                 None => {
                     let before = mem::replace(&mut read.last_seen, Seen::by(batch, number));

@@ -448,7 +448,7 @@ impl QuorumBatch<'_> {
                 self.dispatcher.take_reply(&mut self.requests, number).map_or_else(Answer::Error, Answer::of);
             let (name, bytes) = (self.commands[number].name, answer.value_bytes());
             self.dispatcher.log_job(&self.requests, number, name, || frontend.clients.caller(client));
-            let again = self.read_again(number).filter(|_| bytes > limits::BULK_BYTES);
+            let again = self.read_again(number).filter(|_| bytes > limits::SMALL_BODY_BYTES);
             parts[number] = match again {
                 Some(plan) if !share.take(bytes) => Done::Postponed(Box::new(plan)),
                 again => {
