@@ -173,7 +173,7 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("call_late_owners", "the_rust_client_does_not_wait", "has risen"),
         ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
         ("hedge_arriving_values", "a_large_read_travels", "panic: sim/tests/application/thin_links.rs"),
-        ("hedge_arriving_values", "a_large_reply", "panic: sim/tests/application/thin_links.rs"),
+        ("hedge_arriving_answers", "a_large_reply", "panic: sim/tests/application/thin_links.rs"),
         ("time_out_moving_copies", "large_writes_travel", "bytes have travelled"),
         ("discount_broken_link", "one_broken_link", "called an outage"),
         ("small_handshake", "loses_large_packets", "would end the quorum"),

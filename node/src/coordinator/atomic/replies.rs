@@ -164,7 +164,7 @@ impl Reply {
             let Some(Patience { leader, deadline, .. }) = patience.filter(|it| it.until <= now) else {
                 continue;
             };
-            if deadline <= now || !is_answering(leader) || mutant::active("hedge_arriving_values") {
+            if deadline <= now || !is_answering(leader) || mutant::active("hedge_arriving_answers") {
                 self.set(place, Err(ReplicaError::Timeout));
             } else if let Some(patience) = &mut self.0.lock().open[place] {
                 patience.until = deadline.min(now + SWEEP);
