@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the first table of docs/reference/PERFORMANCE.md as docs/images/peers.svg, in bars that begin at 1."""
+"""Draws the table of single commands in docs/reference/PERFORMANCE.md as docs/images/peers.svg, in bars that begin at 1."""
 
 import math
 from html import escape
@@ -17,7 +17,7 @@ WIDTH = LEFT + DOUBLING * (len(TICKS) - 1) + 40
 def table() -> list[dict[str, str]]:
     """Its rows, by the names of the columns."""
     page = (DOCS / "reference/PERFORMANCE.md").read_text()
-    lines = dropwhile(lambda line: not line.startswith("|"), page.splitlines())
+    lines = dropwhile(lambda line: not line.startswith("| Nodes | Load |"), page.splitlines())
     names, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in takewhile(bool, lines))
     return [dict(zip(names, row, strict=True)) for row in rows]
 

@@ -3,7 +3,7 @@
 use crate::{
     keys::Keys,
     mix::{Expected, Mix},
-    resp,
+    resp::{self, Token},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use std::{
@@ -36,6 +36,8 @@ pub(crate) struct Connection {
     received: usize,
     /// With the time from which the latency counts.
     expected: VecDeque<(Expected, Instant)>,
+    /// How many values it has stored after a miss.
+    pub(crate) loads: u64,
 }
 
 impl Connection {
@@ -46,11 +48,15 @@ impl Connection {
         }
         stream.set_nonblocking(true)?;
         let (output, input, expected) = (Vec::new(), vec![0; 1 << 15], VecDeque::new());
-        Ok(Self { stream, port, keys, output, input, received: 0, expected })
+        Ok(Self { stream, port, keys, output, input, received: 0, expected, loads: 0 })
     }
 
     pub(crate) fn is_idle(&self) -> bool {
         self.expected.is_empty()
+    }
+
+    pub(crate) fn has_unsent(&self) -> bool {
+        !self.output.is_empty()
     }
 
     pub(crate) fn queue_random(&mut self, mix: &mut Mix, since: Instant) {
@@ -73,10 +79,10 @@ impl Connection {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => bail!(error),
         }
-        Ok(!self.output.is_empty())
+        Ok(self.has_unsent())
     }
 
-    /// Reads once, and checks the replies.
+    /// Reads once, checks the replies, and queues the writes that follow misses.
     pub(crate) fn receive(&mut self, mix: &Mix, mut latencies: Option<&mut Latencies>) -> Result<()> {
         if self.received == self.input.len() {
             self.input.resize(2 * self.received, 0);
@@ -91,12 +97,17 @@ impl Connection {
         while let Some(token) = mix.token(&mut rest)? {
             let (expected, since) = self.expected.pop_front().context("a reply has no request")?;
             ensure!(mix.is_right(expected, &token), "expected {expected:?}, got {:.120}", token.to_string());
+            let is_miss = matches!(token, Token::Nil);
+            if is_miss && let Expected::HitOrMiss { key } = expected {
+                self.expected.push_back((mix.write(key, &mut self.output), now));
+                self.loads += 1;
+            }
             let Some(latencies) = &mut latencies else { continue };
             match expected {
-                Expected::Hit { .. } | Expected::Body => latencies.hits.push(now - since),
-                Expected::Miss => latencies.misses.push(now - since),
                 Expected::Ok | Expected::Integer => latencies.writes.push(now - since),
                 Expected::Array(_) => {}
+                _ if is_miss => latencies.misses.push(now - since),
+                _ => latencies.hits.push(now - since),
             }
         }
         let taken = self.received - rest.len();

@@ -18,27 +18,35 @@ pub(crate) enum Share {
     Own,
     /// Keys of which it has no copy
     Foreign,
+    /// An equal part of the keys, as a client of memcached does
+    Part,
 }
 
 /// The numbers of the keys that one port is asked for. Neither list is empty.
 pub(crate) struct Keys {
     pub(crate) stored: Vec<u32>,
     pub(crate) missing: Vec<u32>,
+    /// The stored keys of all ports.
+    pub(crate) count: u32,
     /// How many of `stored` a fill has taken.
     written: Cell<usize>,
 }
 
 impl Keys {
-    pub(crate) fn of(port: u16, count: u32, share: Share) -> Result<Self> {
+    pub(crate) fn of(port: u16, ports: &[u16], count: u32, share: Share) -> Result<Self> {
         let (stored, missing) = ((0..count).collect(), (count..2 * count).collect());
-        let mut keys = Self { stored, missing, written: Cell::new(0) };
-        if share != Share::All {
-            let ranges = resp::call(&mut resp::connect(port)?, &["CLUSTER", "SLOTS"])?;
-            let is_asked = slots(&ranges, port, share).context("CLUSTER SLOTS has an unknown form")?;
-            for numbers in [&mut keys.stored, &mut keys.missing] {
-                numbers.retain(|&number| is_asked[slot(number)]);
-                ensure!(!numbers.is_empty(), "port {port} has no such keys");
+        let mut keys = Self { stored, missing, count, written: Cell::new(0) };
+        let is_asked = match share {
+            Share::All => return Ok(keys),
+            Share::Part => ports.iter().cycle().take(SLOTS).map(|its| *its == port).collect(),
+            Share::Own | Share::Foreign => {
+                let ranges = resp::call(&mut resp::connect(port)?, &["CLUSTER", "SLOTS"])?;
+                slots(&ranges, port, share).context("CLUSTER SLOTS has an unknown form")?
             }
+        };
+        for numbers in [&mut keys.stored, &mut keys.missing] {
+            numbers.retain(|&number| is_asked[slot(number)]);
+            ensure!(!numbers.is_empty(), "port {port} has no such keys");
         }
         Ok(keys)
     }

@@ -10,6 +10,7 @@
 //! | 3, 4 | percent of a core that the servers took, and the generator |
 //! | 5 to 7, 8 to 10, 11 to 13 | with `--rate` or `--latency`: p50, p99 and p99.9 in microseconds of hits, of misses and of writes |
 //! | 14 | with `--rate`: p99 of how late the generator sent, in microseconds |
+//! | 15 | only with `--cache-aside`: percent of the requests that missed |
 //!
 //! With `--timeline`, a second line has the p99 of the hits of each tenth of a second.
 
@@ -107,7 +108,7 @@ fn main() -> anyhow::Result<()> {
     let (seconds, own) = (began.elapsed().as_secs_f64(), (usage::own() - own_before).as_secs_f64());
     let servers = Usage::once_quiet(&options.pids)?.since(&servers_before).as_secs_f64();
 
-    let requests = turn.requests as f64;
+    let (requests, loads) = (turn.requests as f64, turn.loads());
     print!("{:.3} {:.0}", servers * 1e6 / requests, requests / seconds);
     print!(" {:.1} {:.1}", 100.0 * servers / seconds, 100.0 * own / seconds);
     let Latencies { mut hits, misses, writes, mut sends, tenths } = turn.latencies.unwrap_or_default();
@@ -118,7 +119,11 @@ fn main() -> anyhow::Result<()> {
             print!(" {}", percentile(&mut samples, permille));
         }
     }
-    println!(" {}", percentile(&mut sends, 990));
+    print!(" {}", percentile(&mut sends, 990));
+    if options.mix.cache_aside {
+        print!(" {:.2}", 100.0 * loads as f64 / requests);
+    }
+    println!();
     if options.timeline {
         println!("{}", timeline.join(" "));
     }
@@ -126,7 +131,10 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn connect(options: &Options) -> anyhow::Result<Vec<Connection>> {
-    let keys = options.ports.iter().map(|&port| Keys::of(port, options.keys, options.share).map(Rc::new));
+    let keys = options
+        .ports
+        .iter()
+        .map(|&port| Keys::of(port, &options.ports, options.keys, options.share).map(Rc::new));
     let keys = keys.collect::<anyhow::Result<Vec<_>>>()?;
     let each = options.ports.iter().zip(keys).cycle().take(options.connections.get());
     // After a reply the server has accepted the connection, so that is not measured.

@@ -7,8 +7,9 @@ pub(crate) fn encode_get(key: &str) -> Vec<u8> {
     format!("mg {key} v\r\n").into_bytes()
 }
 
-pub(crate) fn encode_set(key: &str, value: &str) -> Vec<u8> {
-    format!("ms {key} {}\r\n{value}\r\n", value.len()).into_bytes()
+pub(crate) fn encode_set(key: &str, value: &str, ttl: Option<&str>) -> Vec<u8> {
+    let flags = ttl.map_or_else(String::new, |seconds| format!(" T{seconds}"));
+    format!("ms {key} {}{flags}\r\n{value}\r\n", value.len()).into_bytes()
 }
 
 /// Takes a reply off `input`, unless it is incomplete.

@@ -29,8 +29,14 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["misses", "writes", "mget", "command", "fill", "level", "share"])]
     pub(crate) http: bool,
     /// Speak memcached's meta commands
-    #[arg(long, conflicts_with_all = ["http", "mget", "command", "level", "share"])]
+    #[arg(long, conflicts_with_all = ["http", "mget", "command", "level"])]
     pub(crate) memcached: bool,
+    /// Let any read miss, and then store its key; those writes count as no requests
+    #[arg(long, conflicts_with_all = ["misses", "http", "command"])]
+    pub(crate) cache_aside: bool,
+    /// Seconds after which a value expires
+    #[arg(long, conflicts_with = "command")]
+    ttl: Option<u32>,
     /// Draw the key of rank n with a chance of about 1 / n
     #[arg(long)]
     skewed: bool,
@@ -46,6 +52,9 @@ pub(crate) struct Options {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expected {
     Hit {
+        key: u32,
+    },
+    HitOrMiss {
         key: u32,
     },
     /// Of HTTP: it is at least as long as a value.
@@ -84,7 +93,8 @@ pub(crate) struct Mix {
     is_set: bool,
     is_http: bool,
     is_memcached: bool,
-    draw: fn(&mut Rng, &[u32]) -> u32,
+    is_cache_aside: bool,
+    is_skewed: bool,
     read: Template,
     write: Template,
     /// What follows the number in a value.
@@ -99,19 +109,18 @@ impl Mix {
         let (mget, is_set) = (options.mget.map(usize::from), options.command.is_empty());
         let mut read = vec![if mget.is_some() { "MGET" } else { "GET" }];
         read.resize(1 + mget.unwrap_or(1), &key);
-        let write = if is_set {
-            vec!["SET", &key, &value]
+        let ttl = options.ttl.map(|seconds| seconds.to_string());
+        let write: Vec<&str> = if is_set {
+            ["SET", &key, &value].into_iter().chain(ttl.iter().flat_map(|seconds| ["EX", seconds])).collect()
         } else {
             options.command.iter().map(String::as_str).collect()
         };
-        let Options { misses, writes, http: is_http, memcached: is_memcached, skewed, .. } = *options;
+        let Options { misses, writes, http: is_http, memcached: is_memcached, .. } = *options;
         let (read, write) = match (is_http, is_memcached) {
             (true, _) => (http::encode_get(&key), Vec::new()),
-            (_, true) => (memcached::encode_get(&key), memcached::encode_set(&key, &value)),
+            (_, true) => (memcached::encode_get(&key), memcached::encode_set(&key, &value, ttl.as_deref())),
             _ => (resp::encode(&read), resp::encode(&write)),
         };
-        let (read, write, draw) =
-            (Template::new(read), Template::new(write), if skewed { by_rank } else { any });
         Self {
             misses,
             writes,
@@ -119,9 +128,10 @@ impl Mix {
             is_set,
             is_http,
             is_memcached,
-            draw,
-            read,
-            write,
+            is_cache_aside: options.cache_aside,
+            is_skewed: options.skewed,
+            read: Template::new(read),
+            write: Template::new(write),
             padding,
             rng: Rng::new(),
         }
@@ -129,7 +139,11 @@ impl Mix {
 
     /// Appends a random request.
     pub(crate) fn draw(&mut self, keys: &Keys, output: &mut Vec<u8>, mut expect: impl FnMut(Expected)) {
-        let (rng, any) = (&mut self.rng, self.draw);
+        let (rng, is_skewed) = (&mut self.rng, self.is_skewed);
+        let any = |rng: &mut Rng, numbers: &[u32]| {
+            numbers
+                [if is_skewed { by_rank(rng, numbers.len(), keys.count) } else { rng.usize(..numbers.len()) }]
+        };
         if self.is_http {
             self.read.append(output, || any(rng, &keys.stored));
             expect(Expected::Body);
@@ -138,9 +152,13 @@ impl Mix {
                 expect(Expected::Array(length));
             }
             self.read.append(output, || {
-                let is_miss = rng.u8(..100) < self.misses;
+                let is_miss = !self.is_cache_aside && rng.u8(..100) < self.misses;
                 let key = any(rng, if is_miss { &keys.missing } else { &keys.stored });
-                expect(if is_miss { Expected::Miss } else { Expected::Hit { key } });
+                expect(match is_miss {
+                    true => Expected::Miss,
+                    false if self.is_cache_aside => Expected::HitOrMiss { key },
+                    false => Expected::Hit { key },
+                });
                 key
             });
         } else if self.is_set {
@@ -169,12 +187,12 @@ impl Mix {
 
     pub(crate) fn is_right(&self, expected: Expected, token: &Token) -> bool {
         match (expected, token) {
-            (Expected::Hit { key }, Token::Bulk(value)) => {
+            (Expected::Hit { key } | Expected::HitOrMiss { key }, Token::Bulk(value)) => {
                 value.strip_prefix(&digits(key)) == Some(self.padding.as_bytes())
             }
             (Expected::Body, Token::Bulk(body)) => body.len() >= DIGITS + self.padding.len(),
             (Expected::Array(length), Token::Array(its)) => length == *its,
-            (Expected::Miss, Token::Nil)
+            (Expected::Miss | Expected::HitOrMiss { .. }, Token::Nil)
             | (Expected::Ok, Token::Simple(b"OK"))
             | (Expected::Integer, Token::Integer(_)) => true,
             _ => false,
@@ -182,10 +200,7 @@ impl Mix {
     }
 }
 
-fn any(rng: &mut Rng, numbers: &[u32]) -> u32 {
-    numbers[rng.usize(..numbers.len())]
-}
-
-fn by_rank(rng: &mut Rng, numbers: &[u32]) -> u32 {
-    numbers[(numbers.len() as f64).powf(rng.f64()) as usize - 1]
+/// An index among the `len` keys of one port. The rank is drawn among `all` keys, so that the skew does not depend on the number of ports.
+fn by_rank(rng: &mut Rng, len: usize, all: u32) -> usize {
+    (f64::from(all).powf(rng.f64()) as usize - 1) * len / all as usize
 }

@@ -44,6 +44,11 @@ impl Turn {
         Ok(Self { connections, is_blocked, mix, pipeline, epoll, events, requests: 0, latencies: None })
     }
 
+    /// How many values were stored after a miss.
+    pub(crate) fn loads(&self) -> u64 {
+        self.connections.iter().map(|connection| connection.loads).sum()
+    }
+
     /// Each connection sends a pipeline as soon as its last one is answered.
     pub(crate) fn closed_loop(&mut self, length: Duration) -> Result<()> {
         let end = Instant::now() + length;
@@ -156,6 +161,9 @@ impl Turn {
             if let Some(connection) = self.connections.get_mut(i).filter(|_| flags != EventFlags::OUT) {
                 let result = connection.receive(&self.mix, self.latencies.as_mut());
                 result.with_context(|| format!("port {}", connection.port))?;
+                if connection.has_unsent() {
+                    self.send(i)?;
+                }
                 received(self, i)?;
             }
         }
