@@ -26,7 +26,7 @@ MEMORY_MIB, KEYS, VALUE_BYTES = 32, 1_000_000, 500
 LOAD = [f"--keys={KEYS}", f"--value-size={VALUE_BYTES}", "--ttl=3600", "--skewed", "--cache-aside", "--connections=48"]
 WARM_UP_REQUESTS, WARM_UP_SECONDS = 3_000_000, 2
 # Requests that are sent at once, and requests per second while latency is measured.
-RATES = {1: 20_000, 16: 100_000}
+RATES = {1: [5_000, 20_000], 16: [100_000]}
 # Fields of the generator's line.
 MICROSECONDS, PER_SECOND, P99_OF_HITS, P99_OF_MISSES, MISSES = 0, 1, 5, 8, 14
 
@@ -81,12 +81,13 @@ def main() -> None:
         for side in sides:
             side.warm_up()
         print("| | Shoal | Valkey | memcached | Beside Valkey | Beside memcached |\n|---|---|---|---|---|---|")
-        for depth, rate in RATES.items():
+        for depth, rates in RATES.items():
             busy = in_turns(sides, f"--pipeline={depth}", "--milliseconds=500")
             print_row(f"{depth} at once: processor time, us", busy, MICROSECONDS)
-            paced = in_turns(sides, f"--pipeline={depth}", f"--rate={rate}")
-            print_row(f"p99 of hits at {rate:,} requests/s, ms", paced, P99_OF_HITS, 1000)
-            print_row("p99 of misses, ms", paced, P99_OF_MISSES, 1000)
+            for rate in rates:
+                paced = in_turns(sides, f"--pipeline={depth}", f"--rate={rate}")
+                print_row(f"p99 of hits at {rate:,} requests/s, ms", paced, P99_OF_HITS, 1000)
+                print_row("p99 of misses, ms", paced, P99_OF_MISSES, 1000)
         print_row("Misses per 100 requests", busy, MISSES)
 
 
