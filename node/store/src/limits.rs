@@ -89,7 +89,8 @@ pub(crate) const FLASH_READERS: usize = 8;
 pub(crate) const FLASH_READS: usize = 1_024;
 /// The bytes of the values that all loads read at once. A larger load runs alone.
 pub(crate) const FLASH_LOAD_BYTES: usize = 16 * 1024 * 1024;
-/// A read fails once the device has finished none for this time, which leaves its request time to answer with a miss.
+/// A read fails once the device has finished none for this time, which leaves its request time to answer with a miss. The
+/// wait for room among the loads may take as long again.
 pub(crate) const FLASH_READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// That time passes in so many steps. A pause of the whole process takes only one, and is not blamed on the device.
 pub(crate) const FLASH_READ_STEPS: u32 = 5;

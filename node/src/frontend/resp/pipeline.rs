@@ -45,7 +45,7 @@ use crate::{
     metrics::Tally,
 };
 use atomic_batch::AtomicBatch;
-use budget::{Budget, Share};
+use budget::{Budget, Charged, Share};
 use futures::{
     FutureExt as _, StreamExt as _,
     channel::oneshot,
@@ -112,8 +112,7 @@ pub(super) struct Arrival {
 
 /// What something under way has come to.
 pub(super) enum Done {
-    /// An answer, with its share of the budget.
-    Answer(Answer, Share),
+    Answer(Charged),
     /// There was no room for its values beside those before it: it is read again when it is its turn.
     Postponed(Box<Plan>),
     /// Reads that begin when it is their turn.
@@ -377,14 +376,14 @@ impl<'a> Pipeline<'a> {
         self.bytes += blocking.attempts().iter().map(|program| program.bytes()).sum::<usize>();
         let share = Share::of(&self.budget);
         let answer = blocking.begin(self.frontend, self.client);
-        self.running.push_back(answer.map(|answer| Done::Answer(answer, share)).boxed());
+        self.running.push_back(answer.map(|answer| share.charge(answer)).boxed());
     }
 
     /// Starts a request that nothing overlaps. Only while nothing is under way.
     pub(super) fn run_alone(&mut self, answer: impl Future<Output = Answer> + Send + 'a, is_mute: bool) {
         self.about_all = true;
         let share = Share::of(&self.budget);
-        let done = move |answer| Done::Answer(if is_mute { Answer::Nothing } else { answer }, share);
+        let done = move |answer| share.charge(if is_mute { Answer::Nothing } else { answer });
         self.running.push_back(answer.map(done).boxed());
     }
 
@@ -392,7 +391,7 @@ impl<'a> Pipeline<'a> {
     pub(super) fn run_first(&mut self, answer: impl Future<Output = Answer> + Send + 'a) {
         self.about_all = true;
         let share = Share::of(&self.budget);
-        self.running.push_front(answer.map(|answer| Done::Answer(answer, share)).boxed());
+        self.running.push_front(answer.map(|answer| share.charge(answer)).boxed());
     }
 
     /// What counts the requests that are answered at once.
@@ -476,9 +475,7 @@ impl<'a> Pipeline<'a> {
             self.admitted = 0;
             return Some(answer);
         }
-        let mut share = Share::of(&self.budget);
-        share.hold(answer.value_bytes());
-        self.running.push_back(ready(Done::Answer(answer, share)).boxed());
+        self.running.push_back(ready(Share::of(&self.budget).charge(answer)).boxed());
         None
     }
 
@@ -535,7 +532,7 @@ impl<'a> Pipeline<'a> {
     /// Runs a command that must be waited for. There is always room for its value if it `is_next` to be answered; otherwise a read may
     /// have to be postponed.
     fn run_one(&self, command: Command, terms: Terms, is_next: bool) -> BoxFuture<'a, Done> {
-        let (backend, mut share) = (self.backend, Share::of(&self.budget));
+        let (backend, share) = (self.backend, Share::of(&self.budget));
         // What changes something is done once, whatever it has read.
         let again =
             (!is_next && matches!(command, Command::Get(_) | Command::Query(_))).then(|| command.clone());
@@ -543,16 +540,12 @@ impl<'a> Pipeline<'a> {
         let reply = backend.execute(command, terms.options);
         let done = reply.map(move |result| {
             let answer = terms.answer(result, backend.now());
-            let fits = share.take(answer.value_bytes());
-            if let Some(read) = again.filter(|_| !fits) {
+            if let Some(read) = again.filter(|_| !share.has_room_for(answer.len())) {
                 waited.end(None);
                 return Done::Postponed(terms.again(Commands::One(read)));
             }
             waited.end_with(&answer);
-            if !fits {
-                share.hold(answer.value_bytes());
-            }
-            Done::Answer(answer, share)
+            share.charge(answer)
         });
         done.boxed()
     }
@@ -629,7 +622,7 @@ impl<'a> Pipeline<'a> {
                 self.admitted = 0;
                 return Some(answer);
             }
-            self.running.push_back(ready(Done::Answer(answer, share)).boxed());
+            self.running.push_back(ready(share.charge(answer)).boxed());
             return None;
         }
         match &again {
@@ -658,7 +651,7 @@ impl<'a> Pipeline<'a> {
             }
             let (answer, share) = gathering.finish();
             waited.into_iter().for_each(|waited| waited.end_with(&answer));
-            Done::Answer(answer, share)
+            share.charge(answer)
         };
         done.boxed()
     }

@@ -1,5 +1,5 @@
 //! While stalled clients hold all of `client_memory`, gRPC, REST and memcached refuse every kind of large reply. RESP counts
-//! the values that wait for a client.
+//! the values that wait for a client, and closes the largest clients.
 
 use crate::{
     protocols::databases::ask,
@@ -13,6 +13,10 @@ use shoal_proto::wire::{
     commands::v1::{RunRequest, commands_client::CommandsClient},
     kv::v1::{self as kv, batch_get_response::item, kv_client::KvClient},
 };
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 use tonic::Code;
 
 const MIB: usize = 1 << 20;
@@ -21,6 +25,7 @@ const SMALL_VALUES: usize = 300;
 
 #[derive(Debug, Clone, Copy)]
 enum Read {
+    Resp(&'static str),
     Memcached(&'static str),
     Rest(&'static str),
     Command(&'static str),
@@ -29,7 +34,13 @@ enum Read {
 }
 
 /// `*` stands for the keys of all small values. Each reply has 3 MB.
-const READS: [Read; 12] = [
+const READS: [Read; 18] = [
+    Read::Resp("GET string"),
+    Read::Resp("MGET *"),
+    Read::Resp("LRANGE list 0 -1"),
+    Read::Resp("INCR {string}.count\r\nSET string other NX GET"),
+    Read::Resp("MULTI\r\nGET s0\r\nGET string\r\nEXEC"),
+    Read::Resp(r#"EVAL "return redis.call('GET', KEYS[1])" 1 string"#),
     Read::Memcached("get string"),
     Read::Memcached("gets string"),
     Read::Memcached("gat 0 string"),
@@ -55,6 +66,7 @@ async fn is_served(listen: ListenAddresses, read: Read) -> bool {
         failure.inspect(|it| assert_eq!(it.code(), Code::ResourceExhausted, "{read:?}")).is_none()
     };
     match read {
+        Read::Resp(line) => is_flood_served(listen, &line.replace('*', &keys.join(" "))).await,
         Read::Memcached(line) => {
             let mut client = Raw::connect(listen.memcached.unwrap()).await;
             client.send(format!("{}\r\n", line.replace('*', &keys.join(" "))).as_bytes()).await;
@@ -90,6 +102,27 @@ async fn is_served(listen: ListenAddresses, read: Read) -> bool {
             reply.into_inner().items.iter().all(|it| matches!(it.result, Some(item::Result::Answer(_))))
         }
     }
+}
+
+/// Whether all clients get their reply if they read it only once all replies have begun. Together they need more than the quarter of
+/// `client_memory` that RESP always has.
+async fn is_flood_served(listen: ListenAddresses, request: &str) -> bool {
+    let mut clients = Vec::new();
+    for _ in 0..10 {
+        let mut client = TcpStream::connect(listen.resp).await.unwrap();
+        client.write_all(format!("{request}\r\nQUIT\r\n").as_bytes()).await.unwrap();
+        if client.read_exact(&mut [0; 20_000]).await.is_err() {
+            return false;
+        }
+        clients.push(client);
+    }
+    for mut client in clients {
+        let mut rest = Vec::new();
+        if client.read_to_end(&mut rest).await.is_err() || !rest.ends_with(b"+OK\r\n") {
+            return false;
+        }
+    }
+    true
 }
 
 /// The second node is a gateway, so its values come from a peer.

@@ -38,7 +38,7 @@ impl Pipeline<'_> {
             });
             match next.await {
                 None => break None,
-                Some(Done::Answer(answer, _share)) => break Some(answer),
+                Some(Done::Answer(charged)) => break Some(charged.answer),
                 Some(Done::Postponed(plan)) => self.read_again(*plan),
                 Some(Done::Unread(reads)) => self.begin_pass(reads),
                 Some(Done::Admitted(permit)) => self.admission.reserved = Some(permit),

@@ -56,7 +56,7 @@ impl AtomicBatch {
         dispatcher: &Dispatcher,
         frontend: &RespFrontend,
         client: u64,
-        mut share: Share,
+        share: Share,
     ) -> Done {
         let began = Instant::now();
         let (results, outcomes, took) = dispatcher.perform_each(&self.requests, began).await;
@@ -86,18 +86,14 @@ impl AtomicBatch {
                     mem::replace(&mut answers[place], Answer::Nothing).with_outcomes(vec![outcome]);
             }
         }
-        share.hold(answers.iter().map(Answer::value_bytes).sum());
         if answers.len() == 1 {
-            return Done::Answer(answers.swap_remove(0), share);
+            return share.charge(answers.swap_remove(0));
         }
-        if share.bytes() <= limits::RESP_CHUNK_BYTES {
-            return Done::Answer(Answer::Each(answers), share);
+        if answers.iter().map(Answer::len).sum::<usize>() <= limits::RESP_CHUNK_BYTES {
+            return share.charge(Answer::Each(answers));
         }
         // Large answers are encoded one by one, as the client takes them.
-        let part = |answer: Answer| {
-            let share = share.split(answer.value_bytes());
-            Done::Answer(answer, share)
-        };
+        let part = |answer| share.another().charge(answer);
         Done::Parts(answers.into_iter().map(part).collect())
     }
 }

@@ -1,4 +1,5 @@
-use crate::limits;
+use super::Done;
+use crate::{frontend::resp::plan::answer::Answer, limits};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -21,6 +22,12 @@ pub(in crate::frontend::resp) struct Budget {
 pub(in crate::frontend::resp) struct Share {
     budget: Arc<Budget>,
     bytes: usize,
+}
+
+/// An answer whose values count in a budget. A pipeline can hold no other kind.
+pub(in crate::frontend::resp) struct Charged {
+    pub(super) answer: Answer,
+    _share: Share,
 }
 
 impl Budget {
@@ -55,44 +62,40 @@ impl Share {
         self.bytes
     }
 
-    /// Takes `bytes` more if they are left; says whether they were.
-    pub(in crate::frontend::resp) fn take(&mut self, bytes: usize) -> bool {
-        let before = self.hold(bytes);
-        let fits = bytes == 0 || before + bytes <= self.budget.limit();
-        if !fits {
-            self.budget.taken.fetch_sub(bytes, Relaxed);
-            self.bytes -= bytes;
+    /// Whether the budget has so many `bytes` left.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        bytes == 0 || self.budget.taken() + bytes <= self.budget.limit()
+    }
+
+    /// Counts so many `bytes` from now on, whether they are left or not. This is for values that arrive before their answer is whole.
+    pub(in crate::frontend::resp) fn resize(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            // Wraps around where it shrinks, which adds up all the same.
+            self.budget.taken.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+            self.bytes = bytes;
         }
-        fits
     }
 
-    /// Takes `bytes` more, whether they are left or not: for what is answered next, or was begun while there was room. Returns how many
-    /// all had before.
-    pub(in crate::frontend::resp) fn hold(&mut self, bytes: usize) -> usize {
-        self.bytes += bytes;
-        self.budget.taken.fetch_add(bytes, Relaxed)
+    /// Counts the values of `answer` instead of what it has counted so far, until the answer is handed out.
+    pub(super) fn charge(mut self, answer: Answer) -> Done {
+        self.resize(answer.len());
+        Done::Answer(Charged { answer, _share: self })
     }
 
-    /// A share of its own for a part that takes `bytes` of this one.
-    pub(in crate::frontend::resp) fn split(&mut self, bytes: usize) -> Self {
-        self.bytes -= bytes;
-        Self { budget: Arc::clone(&self.budget), bytes }
+    /// A further share of the same budget, of nothing yet.
+    pub(super) fn another(&self) -> Self {
+        Self::of(&self.budget)
     }
 
     /// Whether all together have taken more than there is.
     pub(in crate::frontend::resp) fn is_crowded(&self) -> bool {
         self.bytes > 0 && !self.budget.has_room()
     }
-
-    /// Gives everything back.
-    pub(in crate::frontend::resp) fn clear(&mut self) {
-        self.budget.taken.fetch_sub(std::mem::take(&mut self.bytes), Relaxed);
-    }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.clear();
+        self.resize(0);
     }
 }
 
@@ -104,24 +107,16 @@ mod tests {
     fn what_is_taken_together_stays_within_the_limit_and_comes_back() {
         let budget = Arc::default();
         let (mut a, mut b) = (Share::of(&budget), Share::of(&budget));
-        assert!(a.take(limits::RESP_OUTPUT_BYTES - 1));
-        assert!(b.take(1));
-        assert!(!b.take(1) && b.take(0) && !budget.has_room());
-        drop(a);
-        assert!(b.take(limits::RESP_OUTPUT_BYTES - 1));
-        b.hold(1);
-        assert_eq!(
-            (b.bytes(), budget.taken()),
-            (limits::RESP_OUTPUT_BYTES + 1, limits::RESP_OUTPUT_BYTES + 1)
-        );
-        assert!(b.is_crowded());
-        let part = b.split(limits::RESP_OUTPUT_BYTES);
-        assert_eq!((part.bytes(), b.bytes()), (limits::RESP_OUTPUT_BYTES, 1));
-        drop(part);
-        assert_eq!(budget.taken(), 1);
-        b.clear();
-        assert_eq!(budget.taken(), 0);
+        a.resize(limits::RESP_OUTPUT_BYTES - 1);
+        assert!(b.has_room_for(1) && !b.has_room_for(2));
+        b.resize(2);
+        assert!(b.has_room_for(0) && b.is_crowded() && !budget.has_room());
+        let answer = a.charge(Answer::Encoded("+OK\r\n".into()));
+        assert_eq!(budget.taken(), 7);
+        drop(answer);
+        assert_eq!(budget.taken(), 2);
+        b.resize(0);
         budget.set_tight(true);
-        assert!(b.take(TIGHT_BYTES) && !b.take(1));
+        assert!(b.has_room_for(TIGHT_BYTES) && !b.has_room_for(TIGHT_BYTES + 1));
     }
 }

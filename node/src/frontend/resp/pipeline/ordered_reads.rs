@@ -125,9 +125,8 @@ impl OrderedReads {
         }
         while batch.waits_for(0) || (batch.is_waiting() && batch.bytes() <= 2 * PASS_BYTES) {
             batch.advance().await;
-            share.hold(batch.bytes().saturating_sub(share.bytes()));
+            share.resize(batch.bytes());
         }
-        share.clear();
         let answered = self.count_in_order(&batch);
         self.has_abandoned = batch.is_waiting();
         // Keys that keep changing would waste most of a wide pass.
@@ -137,8 +136,7 @@ impl OrderedReads {
         let mut parts = Vec::from_iter(reads.map(|(number, (read, waited))| {
             let answer = read.terms.answer(dispatcher.take_reply(&mut batch, number), dispatcher.now());
             waited.end_with(&answer);
-            share.hold(answer.value_bytes());
-            Done::Answer(answer, share.split(share.bytes()))
+            share.another().charge(answer)
         }));
         parts.extend((!self.reads.is_empty()).then_some(Done::Unread(self)));
         Done::Parts(parts)

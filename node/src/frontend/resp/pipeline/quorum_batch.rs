@@ -254,7 +254,7 @@ impl<'a> Pipeline<'a> {
         let Some(batch) = self.quorum_batch.take() else { return };
         self.keys.end_batch();
         let mut share = Share::of(&self.budget);
-        share.hold(batch.bytes());
+        share.resize(batch.bytes());
         self.push(batch.finish(self.frontend, self.client, share).boxed());
     }
 
@@ -415,12 +415,11 @@ impl QuorumBatch<'_> {
     }
 
     /// Waits for the owners. Values take their share of the connection's budget.
-    async fn finish(mut self: Box<Self>, frontend: &RespFrontend, client: u64, mut share: Share) -> Done {
+    async fn finish(mut self: Box<Self>, frontend: &RespFrontend, client: u64, share: Share) -> Done {
         while self.requests.is_waiting() && self.is_small() {
             self.requests.advance().await;
         }
         if !self.is_small() {
-            share.clear();
             return if self.is_mget() {
                 self.leave_mget()
             } else {
@@ -430,8 +429,7 @@ impl QuorumBatch<'_> {
         self.log(frontend, client);
         let mut replies = Output::default();
         self.write(&mut replies);
-        share.hold(replies.len().saturating_sub(share.bytes()));
-        Done::Answer(Answer::Encoded(replies.into_bytes()), share)
+        share.charge(Answer::Encoded(replies.into_bytes()))
     }
 
     /// Answers each command by itself. A read whose large answer finds no room is postponed.
@@ -441,30 +439,26 @@ impl QuorumBatch<'_> {
         client: u64,
         mut share: Share,
     ) -> Done {
-        share.hold(self.hits.replies.len());
+        share.resize(self.hits.replies.len());
         let mut parts: Vec<_> = self.commands.iter().map(|_| Done::Parts(Vec::new())).collect();
         while let Some(number) = self.requests.next_ended().await {
             let answer =
                 self.dispatcher.take_reply(&mut self.requests, number).map_or_else(Answer::Error, Answer::of);
-            let (name, bytes) = (self.commands[number].name, answer.value_bytes());
+            let (name, bytes) = (self.commands[number].name, answer.len());
             self.dispatcher.log_job(&self.requests, number, name, || frontend.clients.caller(client));
             let again = self.read_again(number).filter(|_| bytes > limits::SMALL_BODY_BYTES);
             parts[number] = match again {
-                Some(plan) if !share.take(bytes) => Done::Postponed(Box::new(plan)),
-                again => {
-                    share.hold(if again.is_some() { 0 } else { bytes });
+                Some(plan) if !share.has_room_for(bytes) => Done::Postponed(Box::new(plan)),
+                _ => {
                     frontend.log_reply(client, name, Some(&self.requests.key(number)), &answer);
-                    Done::Answer(answer, share.split(bytes))
+                    share.another().charge(answer)
                 }
             };
         }
         let stretches: Vec<_> = self.hits.stretches().collect();
         let encoded = self.hits.replies.encoded.freeze();
         for (follows, hits) in stretches.into_iter().rev().filter(|(_, hits)| !hits.is_empty()) {
-            parts.insert(
-                follows + 1,
-                Done::Answer(Answer::Encoded(encoded.slice(hits.clone())), share.split(hits.len())),
-            );
+            parts.insert(follows + 1, share.another().charge(Answer::Encoded(encoded.slice(hits))));
         }
         Done::Parts(parts)
     }

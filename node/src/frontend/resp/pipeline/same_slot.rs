@@ -1,7 +1,7 @@
 //! Pipelined edits of one slot, and changes of their keys' expiry. They run as one atomic operation, since each would wait for the
 //! round of the last. In a single-slot database, any commands do.
 
-use super::{Done, Pipeline, budget::Share};
+use super::{Pipeline, budget::Share};
 use crate::{
     coordinator::CoordinatorError,
     frontend::{
@@ -58,7 +58,7 @@ impl<'a> Pipeline<'a> {
         let Some(joined) = batch.joined() else {
             if batch.is_ordered() {
                 let share = Share::of(&self.budget);
-                let done = batch.one_by_one(self.backend).map(|answers| Done::Answer(answers, share));
+                let done = batch.one_by_one(self.backend).map(|answers| share.charge(answers));
                 return self.push(done.boxed());
             }
             return batch.0.into_iter().for_each(|(alone, terms)| self.execute(dispatcher, alone, terms));
@@ -75,7 +75,7 @@ impl<'a> Pipeline<'a> {
         let done = self.backend.execute(command, options).then(async move |result| {
             let answers = batch.answers(dispatcher, result, waited.began.elapsed()).await;
             waited.end(answers.failure());
-            Done::Answer(answers, share)
+            share.charge(answers)
         });
         self.push(done.boxed());
     }

@@ -211,7 +211,7 @@ impl<'a> Pipeline<'a> {
         let earlier = mem::replace(&mut open.ends, SmallVec::from_buf([stretch.end.clone()]));
 
         let refusal = Err(CoordinatorError::Overloaded("the connection ends"));
-        let refused = Done::Answer(terms.answer(refusal, self.backend.now()), Share::of(&self.budget));
+        let refused = Share::of(&self.budget).charge(terms.answer(refusal, self.backend.now()));
         let (backend, run) = (self.backend, self.run_one(command, terms, false));
         let done = async move {
             for end in earlier {

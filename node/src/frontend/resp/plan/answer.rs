@@ -138,17 +138,6 @@ impl Answer {
         Self::WithOutcomes(Box::new(AnswerWithOutcomes { answer: self, outcomes }))
     }
 
-    /// The bytes of the value it carries.
-    pub(in crate::frontend::resp) fn value_bytes(&self) -> usize {
-        match self {
-            Self::Value(Some(value)) => value.as_bytes().len(),
-            Self::Output(output) => output.bytes(),
-            Self::Encoded(replies) => replies.len(),
-            Self::WithOutcomes(told) => told.answer.value_bytes(),
-            _ => 0,
-        }
-    }
-
     /// What the coordinator could not do; of several commands, for the first.
     #[inline]
     pub(in crate::frontend::resp) fn failure(&self) -> Option<&CoordinatorError> {
@@ -168,7 +157,10 @@ impl Answer {
                 .sum(),
             Self::Each(answers) => answers.iter().map(Self::len).sum(),
             Self::WithOutcomes(told) => told.answer.len(),
-            other => other.value_bytes(),
+            Self::Value(Some(value)) => value.as_bytes().len(),
+            Self::Output(output) => output.bytes(),
+            Self::Encoded(replies) => replies.len(),
+            _ => 0,
         }
     }
 
@@ -276,7 +268,7 @@ impl Gathering {
                 if self.share.bytes() + bytes > limits::RESP_ANSWER_BYTES {
                     self.fail(index, CoordinatorError::TooLarge(TOO_MUCH));
                 } else {
-                    self.share.hold(bytes);
+                    self.share.resize(self.share.bytes() + bytes);
                     self.values.resize(self.len, None);
                     self.values[index] = value;
                 }
@@ -299,7 +291,7 @@ impl Gathering {
             self.error = Some((index, error));
         }
         self.values = Vec::new();
-        self.share.clear();
+        self.share.resize(0);
     }
 
     /// The answer to all, with its share of the budget.
