@@ -471,7 +471,7 @@ impl Cluster {
         self.change(|facts| facts.observe_generation(node, generation))
     }
 
-    /// The highest generation that peers know of an earlier start of this node, if they refuse the present one for it.
+    /// The highest generation that peers know of another start of this node, if they refuse the present one for it.
     #[doc(hidden)]
     #[must_use]
     pub fn forgotten_generation(&self) -> &watch::Sender<u64> {

@@ -34,13 +34,13 @@ pub enum NodeError {
     #[error(transparent)]
     Gossip(#[from] GossipError),
     /// Another process runs under this node's id.
-    #[error("duplicate node id {node}: another process runs as start {incarnation} at {address}")]
+    #[error("duplicate node id {node}: {}", rival(*incarnation, address))]
     DuplicateNodeId {
         /// The id.
         node: NodeId,
         /// The other's start.
         incarnation: u64,
-        /// Where it gossips.
+        /// Where it gossips. The port is 0 if that is unknown.
         address: SocketAddr,
     },
     /// Gossip ended by itself.
@@ -69,4 +69,11 @@ pub enum NodeError {
         /// What went wrong.
         cause: String,
     },
+}
+
+fn rival(start: u64, address: &SocketAddr) -> String {
+    match address.port() {
+        0 => "the members know a later start; stop any copy of this node, and start it again".into(),
+        _ => format!("another process runs as start {start} at {address}"),
+    }
 }

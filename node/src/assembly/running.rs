@@ -8,7 +8,7 @@ use crate::{
     frontend::resp::RespFrontend,
     info::NodeFacts,
     leadership::RENEWAL,
-    limits,
+    limits, rebuild,
     replica::LocalReplica,
     runtime_config::RuntimeConfig,
     second_copies,
@@ -170,13 +170,12 @@ impl RunningNode {
     /// Waits for something after which the node must not go on.
     pub async fn wait_fatal(&self) -> NodeError {
         let Some(gossip) = &self.gossip else { return NodeError::GossipEnded("stopped".into()) };
-        let mut events = gossip.events();
-        let event = events.wait_for(Option::is_some).await.ok().and_then(|event| event.clone());
-        let Some(event) = event else {
-            tracing::error!(
-                "gossip has ended: this node keeps its data, but counts as down until it restarts"
-            );
-            return std::future::pending().await;
+        let event = tokio::select! {
+            biased;
+            event = next_event(gossip) => event,
+            incarnation = rebuild::displaced(&self.core.replicas.local) => {
+                GossipEvent::DuplicateNodeId { incarnation, gossip: ([0; 4], 0).into() }
+            }
         };
         fatal(&self.core, event).await
     }
@@ -254,6 +253,17 @@ impl RunningNode {
             is_still,
         }
     }
+}
+
+/// Waits for ever if gossip ends without an event.
+async fn next_event(gossip: &Gossip) -> GossipEvent {
+    let mut events = gossip.events();
+    let event = events.wait_for(Option::is_some).await.ok().and_then(|event| event.clone());
+    let Some(event) = event else {
+        tracing::error!("gossip has ended: this node keeps its data, but counts as down until it restarts");
+        return std::future::pending().await;
+    };
+    event
 }
 
 /// The error with which a node ends after `event`.

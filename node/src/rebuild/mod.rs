@@ -27,6 +27,7 @@ mod suspended;
 mod warm_up;
 
 pub use decide::{CoOwner, Decision, decide};
+pub(crate) use resumed::displaced;
 
 use crate::{
     config::OnLoss,

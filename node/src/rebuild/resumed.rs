@@ -196,11 +196,7 @@ pub(super) async fn outrank_forgotten(local: &LocalReplica) -> Infallible {
     loop {
         let is_higher = |known: &u64| *known > local.cluster.me().generation;
         let forgotten = known.wait_for(is_higher).await.map_or(0, |known| *known);
-        let is_checked =
-            |vnode: Vnode| local.vnodes.trust(vnode) == Trust::Ready && !local.vnodes.is_unchecked(vnode);
-        let held = local.cluster.view().held_vnodes();
-        // A node that all its co-owners have taken is not behind its own past: another process has followed it.
-        if !held.is_empty() && held.into_iter().all(is_checked) {
+        if is_established(local) {
             return std::future::pending().await;
         }
         tracing::warn!(
@@ -209,6 +205,33 @@ pub(super) async fn outrank_forgotten(local: &LocalReplica) -> Infallible {
         );
         renew_generation(local, forgotten).await;
     }
+}
+
+/// Waits until peers know a later process under the id of this established node, and returns its generation. They never serve this
+/// one again, and gossip does not tell so if the other process has died since.
+pub(crate) async fn displaced(local: &LocalReplica) -> u64 {
+    let mut known = local.cluster.forgotten_generation().subscribe();
+    let is_higher = |known: &u64| {
+        let view = local.cluster.view();
+        view.my_index().is_some_and(|me| *known > view.member(me).generation)
+    };
+    loop {
+        let later = known.wait_for(is_higher).await.map_or(0, |known| *known);
+        let was_established = is_established(local);
+        // Gossip goes first, because it knows the address. A record that has left this node behind may be on its way, too.
+        sleep(TIMEOUT).await;
+        if is_higher(&later) && was_established {
+            return later;
+        }
+    }
+}
+
+/// Whether all its co-owners have taken this node. It is not behind its own past then, so a later generation is another process.
+fn is_established(local: &LocalReplica) -> bool {
+    let is_checked =
+        |vnode: Vnode| local.vnodes.trust(vnode) == Trust::Ready && !local.vnodes.is_unchecked(vnode);
+    let held = local.cluster.view().held_vnodes();
+    !held.is_empty() && held.into_iter().all(is_checked)
 }
 
 /// Returns false, after a pause, if the state file cannot be written.

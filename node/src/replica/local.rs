@@ -223,10 +223,23 @@ impl LocalReplica {
             },
             None => {
                 sometimes("newer generation adopted from a refusal");
+                self.note_successor(view, vnode, &generations);
                 for (owner, generation) in view.holders(vnode).iter().zip(generations) {
                     self.cluster.observe_generation(&view.member(*owner).node_id, generation);
                 }
             }
+        }
+    }
+
+    /// Notes if the `generations` that a peer knows of a vnode's holders show a later process under this node's id.
+    fn note_successor(&self, view: &ClusterView, vnode: Vnode, generations: &[u64]) {
+        let holders = view.holders(vnode);
+        let own = holders.iter().zip(generations).find(|(holder, _)| Some(**holder) == view.my_index());
+        if let Some((me, &told)) = own
+            && holders.len() == generations.len()
+            && told > view.member(*me).generation.max(self.cluster.me().generation)
+        {
+            self.cluster.forgotten_generation().send_modify(|known| *known = told.max(*known));
         }
     }
 
@@ -281,7 +294,12 @@ impl LocalReplica {
                     }
                     view = self.cluster.view();
                 }
-                StampVerdict::Refuse(refusal) => return Err(refusal),
+                StampVerdict::Refuse(refusal) => {
+                    if matches!(refusal, Refusal::Invalid(_)) {
+                        self.note_successor(&view, vnode, &stamp.generations);
+                    }
+                    return Err(refusal);
+                }
             }
         }
     }

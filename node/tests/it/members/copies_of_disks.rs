@@ -3,7 +3,7 @@
 use crate::{
     protocols::databases::check,
     support::{
-        cluster::{TestCluster, config, connect, eventually, start},
+        cluster::{PATIENCE, TestCluster, config, connect, eventually, start},
         ports::free_addresses,
     },
 };
@@ -11,6 +11,7 @@ use shoal_membership::{StateFile as _, env::MemoryState};
 use shoal_node::{NodeError, config::NodeConfig};
 use shoal_proto::types::NodeId;
 use std::sync::Arc;
+use tokio::time::timeout;
 
 /// Two members whose names are those of every other such cluster. A busy machine does not make them count each other as dead.
 async fn named_cluster() -> TestCluster {
@@ -68,6 +69,29 @@ async fn a_copy_that_dials_a_member_does_not_displace_its_original() {
     let copy = start(config, copy_of(&original.state)).await.unwrap();
     assert!(matches!(copy.wait_fatal().await, NodeError::DuplicateNodeId { .. }));
     copy.shutdown().await;
+    is_unharmed(&cluster).await;
+}
+
+/// Of a copy that has come and gone, the other member remembers only the generation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_original_that_a_dead_copy_has_displaced_exits_and_is_accepted_after_a_restart() {
+    let mut cluster = named_cluster().await;
+    for breaks_links in [false, true] {
+        is_unharmed(&cluster).await;
+        let original = cluster.node(1).local().cluster.me();
+        cluster.node(0).local().cluster.observe_generation(&original.node_id, original.generation + 1);
+        if breaks_links {
+            cluster.node(0).break_links();
+            cluster.node(1).break_links();
+        }
+        let write = redis::cmd("CL").arg(&["ALL", "SET", "k", "v"]).clone();
+        assert!(write.exec_async(&mut cluster.connect(0).await).await.is_err());
+        let error = timeout(PATIENCE, cluster.node(1).wait_fatal()).await.expect("the original goes on");
+        assert!(error.to_string().starts_with("duplicate node id shoal-1: the members know a later start"));
+        cluster.kill_node(1).await;
+        cluster.start_node(1).await;
+        cluster.wait_known().await;
+    }
     is_unharmed(&cluster).await;
 }
 

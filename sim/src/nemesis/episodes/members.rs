@@ -3,7 +3,7 @@
 use super::Stage;
 use crate::{
     cluster::{Tenant, until},
-    fault::Step,
+    fault::{FaultKind, Step},
     judges::{
         honesty::{DETECTION, EXEMPT},
         progress::Role,
@@ -323,8 +323,15 @@ impl Stage<'_> {
         let (world, mut originals) = (self.world, self.members());
         let copies = self.copies();
         originals.truncate(pick(&mut self.rng, &[1, copies, copies]));
+        // A copy takes the place of an original whose gossip is silent. That costs a memory, and QUORUM survives the loss of only one.
+        let may_displace =
+            world.options.faults.iter().any(|it| matches!(it, FaultKind::Spikes | FaultKind::GossipCut));
+        if may_displace {
+            originals.truncate(1);
+            world.cluster.tenant(originals[0]).is_suspect = true;
+        }
         let machines = Vec::from_iter(originals.iter().map(|_| self.machine()));
-        let has_own_seeds = machines.len() > 1 || self.rng.random();
+        let has_own_seeds = !may_displace && (machines.len() > 1 || self.rng.random());
         for (original, machine) in originals.iter().zip(&machines) {
             let mut clone = Tenant {
                 region: None,
