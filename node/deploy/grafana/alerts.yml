@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: another region dropped deletions before they arrived"
           description: >-
-            Expect misses, or stale values if region_gap is keep. More memory there bridges a longer outage.
+            Expect misses, or stale values if region_gap is keep or the policy may not evict them. More memory there bridges a longer outage.
 
       - alert: ShoalSlowReads
         expr: max by (job) (shoal_troubles{kind="slow_reads"}) > 0

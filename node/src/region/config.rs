@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// What a region does when another one has dropped deletions before they arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnGap {
-    /// Evict the values that the other region does not hold.
+    /// Evict the values that the other region does not hold, unless the eviction policy spares them.
     Forget,
     /// Keep them, although some may have been deleted.
     Keep,

@@ -53,14 +53,13 @@ impl Shard {
         Ok(())
     }
 
-    /// Evicts a value unless its tag is above `through`.
+    /// Evicts a value unless its tag is above `through`, or the policy spares it. The other region may lack it only because it is full,
+    /// or has not received it yet.
     pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag, now: UnixMillis) {
         self.refetches.note_purge(now);
         let found = self.entries.find_by_hash(vnode, hash);
-        if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.tag(*at) <= through) {
-            if self.entries.list(at) == SPARED {
-                self.note_lost(self.entries.weight(at));
-            }
+        let may_go = |at: &Loc| self.is_live(*at) && self.entries.list(*at) != SPARED;
+        if let Some(at) = found.filter(|at| may_go(at) && self.entries.tag(*at) <= through) {
             self.evict(at, hash);
         }
     }

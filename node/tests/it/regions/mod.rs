@@ -180,6 +180,26 @@ async fn a_small_region_evicts_alone_and_leaves_a_gap_when_it_cannot_keep_its_de
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gap_costs_no_value_that_the_policy_may_not_evict() {
+    let flags = format!("{SMALL} --max-memory 16MiB --eviction-policy volatile-lru");
+    let mut regions = [(); 2].map(|()| Region::new(1, &flags));
+    let cut = link(&mut regions).await;
+    let ([eu, us], sessions) = (&regions, keys("session", 0..50));
+    us.run("SET page old EX 3600").await;
+    compared(&regions).await;
+
+    cut.send_replace(true);
+    fill(eu, &sessions, VALUE_BYTES).await;
+    us.run("DEL page").await;
+    delete(us, &keys(&"long".repeat(4_000), 0..200)).await;
+    cut.send_replace(false);
+    compared(&regions).await;
+    assert!(eu.sum("shoal_region_gaps_total").await > 0.0);
+    assert_eq!(held(eu, &sessions).await, sessions.len());
+    eu.shows("GET page", None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_standby_fetches_the_keys_again_that_have_become_popular() {
     let mut regions =
         [256, 16].map(|mib| Region::new(1, &format!("{SMALL} --max-memory {mib}MiB --eviction-policy lru")));
