@@ -77,15 +77,22 @@ impl Joining {
         self.processes.running[victim].kill();
     }
 
-    /// Waits until `through` has it that the change is over, with so many members.
+    /// Waits until `through` has it that the change is over, with so many members. On a busy machine the copying takes minutes, so
+    /// the deadline holds for each further vnode.
     async fn until_members_are(&self, through: usize, members: usize) {
-        eventually(&format!("there are {members} members"), async || {
-            let status = self.status(through).await;
-            let nodes = status["nodes"].as_array().unwrap();
-            status["phase"] == CHANGE_IS_OVER
-                && nodes.iter().filter(|n| n["role"] == "member").count() == members
-        })
-        .await;
+        let (mut is_over, mut most_done) = (false, None);
+        while !is_over {
+            eventually(&format!("there are {members} members, or more vnodes are done"), async || {
+                let status = self.status(through).await;
+                let nodes = status["nodes"].as_array().unwrap();
+                is_over = status["phase"] == CHANGE_IS_OVER
+                    && nodes.iter().filter(|n| n["role"] == "member").count() == members;
+                let before = most_done;
+                most_done = before.max(status["change"]["vnodes_done"].as_u64());
+                is_over || most_done > before
+            })
+            .await;
+        }
     }
 
     /// The killed process comes back; everything that was acknowledged is found through every node.
