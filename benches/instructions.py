@@ -32,7 +32,7 @@ PASSES = 2
 # The quietest of so many seconds stands for idle nodes. In others, passes of anti-entropy follow the last writes.
 IDLE_SECONDS = 4
 SCRIPT = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n"
-WORDS = {"VALUE": "v" * 100, "LARGE": "v" * 16_000, "DIGEST": hashlib.sha1(SCRIPT.encode()).hexdigest()}
+WORDS = {"VALUE": "v" * 100, "LARGE": "v" * 24_000, "DIGEST": hashlib.sha1(SCRIPT.encode()).hexdigest()}
 
 # In requests, # stands for the number of a key, and ? for a number that changes.
 FILL = "SET s# VALUE; HSET h# " + " ".join(f"field{n} {'v' * 20}" for n in range(10))
@@ -62,7 +62,7 @@ class Condition(NamedTuple):
 CONDITIONS = {
     "default": Condition([], FILL, PLAIN | EDITS),
     "async": Condition([], FILL, EDITS, is_async=True),
-    "full": Condition(["--max-memory=8MiB"], "SET large# LARGE", {"GET that misses": "GET never?", "SET of a new key": "SET new? VALUE"}),
+    "full": Condition(["--max-memory=16MiB"], "SET large# LARGE", {"GET that misses": "GET never?", "SET of a new key": "SET new? VALUE"}),
 }
 
 
