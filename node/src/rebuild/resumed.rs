@@ -231,7 +231,8 @@ fn is_established(local: &LocalReplica) -> bool {
     let is_checked =
         |vnode: Vnode| local.vnodes.trust(vnode) == Trust::Ready && !local.vnodes.is_unchecked(vnode);
     let held = local.cluster.view().held_vnodes();
-    !held.is_empty() && held.into_iter().all(is_checked)
+    // A sole owner has no co-owners. Only the time shows that any member has answered it.
+    local.time.is_trusted() && !held.is_empty() && held.into_iter().all(is_checked)
 }
 
 /// Returns false, after a pause, if the state file cannot be written.

@@ -304,7 +304,7 @@ impl RingLedger {
 
     fn publish(&self, record: RingRecord) -> Result<bool, LearnError> {
         check_vnodes(&record, self.vnodes)?;
-        let begins_anew = is_left_behind(&record, &self.state.lock());
+        let begins_anew = generation_after_absence(&record, &self.state.lock()).is_some();
         let file = begins_anew.then(|| self.file.lock());
         let mut state = self.state.lock();
         if let Some(known) = &state.record {
@@ -329,8 +329,7 @@ impl RingLedger {
                 return Ok(false);
             }
         }
-        let generation =
-            if is_left_behind(&record, &state) { state.next_generation() } else { state.generation };
+        let generation = generation_after_absence(&record, &state).unwrap_or(state.generation);
         let next = NodeState {
             generation,
             record: Some(record.clone()),
@@ -441,10 +440,12 @@ fn left_behind(record: &RingRecord) -> impl Iterator<Item = (&NodeId, u64)> {
     record.members().iter().filter(|it| it.left_behind).map(|it| (&it.node_id, it.generation_floor))
 }
 
-/// Whether what the node holds counts no longer.
-fn is_left_behind(record: &RingRecord, state: &NodeState) -> bool {
-    let me = record.members().iter().find(|member| member.node_id == state.node_id);
-    me.is_some_and(|me| me.left_behind && me.generation_floor >= state.generation)
+/// The generation that the node begins, if `record` has left it behind. The floor is far ahead if a copy had taken its place.
+fn generation_after_absence(record: &RingRecord, state: &NodeState) -> Option<u64> {
+    let (_, floor) = left_behind(record).find(|(node, _)| **node == state.node_id)?;
+    let last_known = state.generation.max(floor.saturating_sub(1));
+    (floor >= state.generation)
+        .then(|| NodeState { generation: last_known, ..state.clone() }.next_generation())
 }
 
 /// Tags made from here on are larger than the flush, or they would be gone at once.
@@ -495,6 +496,13 @@ mod tests {
         let later = ledger(&file);
         assert_eq!(later.record().map(|r| (*r).clone()), Some(record()));
         assert_eq!(later.prepare(1, ballot(9), &voters), RingVote::Chosen(Box::new(record())));
+    }
+
+    #[test]
+    fn a_node_that_is_left_behind_outranks_a_copy_that_had_taken_its_place() {
+        let (ledger, copy) = (ledger(&Arc::default()), 9 << NodeState::SALT_BITS);
+        ledger.learn(record().leaving_behind(0, copy)).unwrap();
+        assert!(ledger.state.lock().generation > copy + 1);
     }
 
     #[test]

@@ -123,3 +123,23 @@ async fn an_image_from_before_a_crash_outranks_the_generation_that_it_has_forgot
     cluster.roll_back(&image).await;
     cluster.all_hold(&[("deleted", "old"), ("replaced", "new")]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sole_owner_outranks_the_generation_that_its_image_has_forgotten() {
+    let mut cluster = TestCluster::prepare(3, |config| (config.vnodes, config.replicas) = (8, 1));
+    cluster.nodes[2].snapshot = Some(Default::default());
+    for i in 0..3 {
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    let image = cluster.stop_for_image(2).await;
+    let forgotten = image.state.generation + 1;
+    for i in 0..2 {
+        cluster.node(i).local().cluster.observe_generation(&image.state.node_id, forgotten);
+    }
+    cluster.start_node(2).await;
+    eventually("it is ready under a later generation", async || {
+        cluster.info(2).is_ready() && cluster.node(2).local().cluster.me().generation > forgotten
+    })
+    .await;
+}

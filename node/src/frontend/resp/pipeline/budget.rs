@@ -5,8 +5,8 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-/// The budget while the node's clients hold much memory. Reads then wait for their turn, so that a client that reads its replies is not
-/// disconnected.
+/// The budget while the node's clients hold much memory. Plain reads then wait for their turn, so that their client need not be
+/// disconnected. Atomic operations cannot be repeated, so their answers may exceed it.
 const TIGHT_BYTES: usize = 4 * limits::RESP_CHUNK_BYTES;
 
 /// Bounds the values one connection keeps alive between the coordinator's reply and its encoding, to about
