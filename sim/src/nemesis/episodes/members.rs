@@ -348,6 +348,11 @@ impl Stage<'_> {
         }
         self.meanwhile(0..4_000).await;
         machines.into_iter().for_each(|machine| drop(world.switch_off(machine)));
+        if may_displace {
+            // The original learns of it from a refused request or pass, and exits a little later.
+            self.meanwhile(0..1_000).await;
+            sleep(PATIENCE).await;
+        }
     }
 
     /// A node of a second cluster starts at the address of a dead member. The clusters may use the same names.
