@@ -111,7 +111,7 @@ async fn is_flood_served(listen: ListenAddresses, request: &str) -> bool {
     for _ in 0..10 {
         let mut client = TcpStream::connect(listen.resp).await.unwrap();
         client.write_all(format!("{request}\r\nQUIT\r\n").as_bytes()).await.unwrap();
-        if client.read_exact(&mut [0; 20_000]).await.is_err() {
+        if client.read_exact(&mut vec![0; 20_000]).await.is_err() {
             return false;
         }
         clients.push(client);
