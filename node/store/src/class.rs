@@ -36,7 +36,7 @@ const CHARGES: [u16; SIZES.len()] = {
 const STEPS: usize = 256;
 /// The lengths that leave less than 8 bytes of their slot empty.
 pub(super) const FINEST: RangeInclusive<usize> = SIZES[0] as usize - 7..=STEPS;
-/// Beyond this a piece is cut rather than put into a slot that it leaves much of empty.
+/// Up to here they ascend in steps of 16. Beyond, a piece is cut rather than put into a slot that it leaves much of empty.
 const FINE: usize = 512;
 /// The cost of a cut: another header, and the rounding of another slot.
 const CUT: usize = 24;
@@ -78,12 +78,15 @@ impl Class {
         if len <= STEPS {
             return Self(len.saturating_sub(SIZES[0] as usize).div_ceil(8) as u8);
         }
+        if len <= FINE {
+            return Self(((STEPS - SIZES[0] as usize) / 8 + (len - STEPS).div_ceil(16)) as u8);
+        }
         let largest = Self(Self::COUNT as u8 - 1);
         if len >= largest.size() {
             return largest;
         }
         let up = SIZES.partition_point(|size| usize::from(*size) < len);
-        let cut = len > FINE && usize::from(SIZES[up]) - len > CUT;
+        let cut = usize::from(SIZES[up]) - len > CUT;
         Self(if cut { up - 1 } else { up } as u8)
     }
 }

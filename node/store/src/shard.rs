@@ -251,7 +251,7 @@ impl Shard {
         self.refetches.cancel(place.hash);
         let is_late =
             cause != Cause::Rebuild && self.refetches.has_overtaken(place.hash, entry.rank().stamp());
-        let is_extra = self.is_extra(place, entry, found, (cause, holders));
+        let is_extra = self.is_extra(place, (entry, body), found, (cause, holders));
         let holders = if is_late { Holders::Quorum } else { holders };
         let is_guarded = self.guard(place.vnode, known, &entry.rank(), holders);
         if let Some(at) = found {

@@ -174,15 +174,16 @@ impl<'a> Reader<'a> {
             .unwrap_or_default();
         let (ballot, mut last_receipt) = (self.ballot()?, receipts.pop());
         let entries = self.list(entries, |reader| Some((reader.key(first)?, reader.entry()?)))?;
-        let patches = self.list(patches, |reader| reader.patch(first))?;
+        let patches = self.list(patches, |reader| reader.patch(first.clone()))?;
         let receipts =
             self.list(receipts, |reader| Some(in_place_of(last_receipt.take(), reader.receipt()?)))?;
         Some(in_place_of(last, Accept { vnode, ballot, entries, patches, receipts, horizon: self.tag()? }))
     }
 
     #[inline]
-    pub(super) fn patch(&mut self, first: &Key) -> Option<Patch> {
-        let (key, base, tag) = (self.key(first)?, self.version()?, self.tag()??);
+    pub(super) fn patch(&mut self, first: Key) -> Option<Patch> {
+        let (key, base, tag) =
+            (self.source.next::<Option<Key>>()?.unwrap_or(first), self.version()?, self.tag()??);
         Some(Patch { key, base, tag, key_expiry: self.expiry()?, splices: self.source.next()? })
     }
 

@@ -113,7 +113,7 @@ impl Ops {
                 PATCH => push(&mut patches, source.next()?),
                 COMPACT_PATCH => {
                     let mut reader = Reader::new(source);
-                    push(&mut patches, reader.patch(&first()?)?);
+                    push(&mut patches, reader.patch(first()?)?);
                     source = reader.source;
                 }
                 RECEIPT => push(&mut receipts, source.next()?),

@@ -18,7 +18,10 @@ use shoal_peer::{
     batch::{EditsMut, Op},
 };
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, NodeId, Receipt, Tag, Value, Vnode};
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
 
 /// What a leader needs to send its edits.
 #[derive(Default)]
@@ -109,12 +112,22 @@ impl Leader {
     /// Lets the edits up to these ballots spread, now that every successor will find them.
     pub(super) fn confirm(&self, through: &[(Vnode, Tag)]) {
         let spreads = |it: &Unconfirmed| self.regions.get().is_some() || !it.missed_by.is_empty();
-        for Unconfirmed { key, edit, missed_by, .. } in
-            &self.replicas.local.acceptor().take_tails(through, spreads)
-        {
-            self.regions.get().iter().for_each(|regions| regions.copy(key, edit));
-            missed_by.iter().for_each(|node| _ = self.hints.store(node, key, edit));
+        let mut lacking = BTreeMap::<_, BTreeSet<NodeId>>::new();
+        for (vnode, edit) in self.replicas.local.acceptor().take_tails(through, spreads) {
+            lacking.entry((vnode, edit.key)).or_default().extend(edit.missed_by);
         }
+        for ((vnode, key), owners) in lacking {
+            let Some(edit) = self.confirmed_edit(vnode, &key) else { continue };
+            self.regions.get().iter().for_each(|regions| regions.copy(&key, &edit));
+            owners.iter().for_each(|node| _ = self.hints.store(node, &key, &edit));
+        }
+    }
+
+    /// The last confirmed edit of `key`. `None` if a plain write has replaced it, which spreads by itself.
+    fn confirmed_edit(&self, vnode: Vnode, key: &Key) -> Option<Entry> {
+        let local = &self.replicas.local;
+        let held = local.store.peek(vnode, key, local.now())?;
+        local.acceptor().confirmed(vnode, key, held).filter(|it| it.rank().local_ballot().is_some())
     }
 
     /// Brings an owner up that has not stored the edits of `missed`. It `is_reached` if it has answered.
@@ -139,15 +152,11 @@ impl Leader {
         (vnode, ballot): (Vnode, Tag),
         keys: impl Iterator<Item = &'a Key>,
     ) {
-        let (local, acceptor) = (&self.replicas.local, self.replicas.local.acceptor());
-        if acceptor.note_missed(vnode, ballot, node) {
+        if self.replicas.local.acceptor().note_missed(vnode, ballot, node) {
             return;
         }
         for key in keys {
-            let held =
-                local.store.peek(vnode, key, local.now()).and_then(|it| acceptor.confirmed(vnode, key, it));
-            // A plain write that has replaced an edit reaches the owner by itself.
-            if let Some(edit) = held.filter(|it| it.rank().local_ballot().is_some()) {
+            if let Some(edit) = self.confirmed_edit(vnode, key) {
                 self.hints.store(node, key, &edit);
             }
         }

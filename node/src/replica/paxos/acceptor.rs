@@ -167,7 +167,7 @@ impl Acceptor<'_> {
         let mut edits = Vec::with_capacity(accept.patches.len());
         for patch in &accept.patches {
             // Among several keys, only the hash tells whose base it is.
-            let told = keys(accept).all(|it| *it == patch.key).then_some(patch.base);
+            let told = (accept.entries.len() + accept.patches.len() == 1).then_some(patch.base);
             let is_base = |key, held: &Entry| {
                 patch.builds_on(key, version_of(held, told)) || mutant::active("patch_any_base")
             };
@@ -355,9 +355,11 @@ impl Acceptor<'_> {
     pub(in crate::replica) fn note_newer_copy(&self, vnode: Vnode, key: &Key, version: &Version) {
         let mut is_newer = version.local_ballot().is_some();
         if is_newer {
+            let covers = |held: Version| held >= *version && held.local_ballot() >= version.local_ballot();
             self.store.see(vnode, key.as_bytes(), self.local.now(), |sight| {
-is_newer = !matches!(sight, Sight::Held(seen) if seen.rank() >= *version && seen.rank().local_ballot() >= version.local_ballot());
-false });
+                is_newer = !matches!(sight, Sight::Held(seen) if covers(seen.rank()));
+                false
+            });
         }
         if is_newer {
             self.note_copy(vnode, version);

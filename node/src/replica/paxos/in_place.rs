@@ -139,12 +139,10 @@ impl Acceptor<'_> {
         now: UnixMillis,
     ) -> Option<Result<(), Decision>> {
         let full = |maybe| Some(Err(Decision::Failed { why: Setback::Full, maybe }));
-        let mut kept = receipt.clone();
-        let tail =
-            SmallVec::<[_; 1]>::from_iter(replaced.into_iter().zip(edits).map(|(replaced, (key, edit))| {
-                let (key, edit, receipt) = (key.clone(), edit.clone(), kept.take());
-                Unconfirmed { ballot: ballot.tag, key, edit, replaced, receipt, missed_by: Vec::new() }
-            }));
+        let (mut tail, mut kept) = (SmallVec::<[_; 1]>::new(), receipt.clone());
+        for (edit, replaced) in edits.iter().zip(replaced) {
+            tail.push(Unconfirmed::new(ballot.tag, edit, replaced, kept.take()));
+        }
         always("an edit in place has the ballot that is promised for it", || {
             edits.iter().all(|(_, edit)| edit.rank().ballot() == Some(ballot.tag))
         });
@@ -176,7 +174,9 @@ impl Acceptor<'_> {
                 Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,
                 Err(_) => {
-                    for Unconfirmed { key, edit, replaced, .. } in tail.iter().filter(|_| place > 0) {
+                    for ((key, edit), Unconfirmed { replaced, .. }) in
+                        edits.iter().zip(&tail).filter(|_| place > 0)
+                    {
                         self.store.revert(vnode, key, edit.rank().tag, replaced, now);
                     }
                     return full(place > 0);

@@ -21,17 +21,17 @@ const OVERHEAD: usize = 512;
 /// An empty tail keeps room for so many edits.
 const KEPT_CAPACITY: usize = 8;
 
-/// What an operation has done to one key.
+/// What an operation has replaced under one key. The edit itself is in the store.
 #[derive(Debug)]
 pub(crate) struct Unconfirmed {
     pub(crate) ballot: Tag,
     pub(crate) key: Key,
-    pub(crate) edit: Entry,
     pub(crate) replaced: Found,
     /// The operation's receipt. Only the edit of its first key has it.
     pub(crate) receipt: Option<Arc<Receipt>>,
     /// The owners that get a hint once it is confirmed.
     pub(crate) missed_by: Vec<NodeId>,
+    weight: usize,
 }
 
 /// The tails of one lane.
@@ -56,18 +56,24 @@ struct Tail {
 }
 
 impl Unconfirmed {
-    fn weight(&self) -> usize {
+    #[inline]
+    pub(super) fn new(
+        ballot: Tag,
+        (key, edit): &(Key, Entry),
+        replaced: Found,
+        receipt: Option<Arc<Receipt>>,
+    ) -> Self {
         let bytes = |entry: &Entry| entry.value().filter(|it| it.long().is_none()).map_or(0, Value::size);
-        let replaced = if let Found::Held(entry) = &self.replaced { bytes(entry) } else { 0 };
-        weight_of(&self.key)
-            + bytes(&self.edit).max(replaced)
-            + self.receipt.as_deref().map_or(0, Receipt::bytes)
+        let old_bytes = if let Found::Held(entry) = &replaced { bytes(entry) } else { 0 };
+        let weight =
+            weight_of(key) + bytes(edit).max(old_bytes) + receipt.as_deref().map_or(0, Receipt::bytes);
+        Self { ballot, key: key.clone(), replaced, receipt, missed_by: Vec::new(), weight }
     }
 }
 
 impl Tail {
     fn weight(&self) -> usize {
-        self.edits.iter().map(Unconfirmed::weight).chain(self.refused.iter().map(weight_of)).sum()
+        self.edits.iter().map(|it| it.weight).chain(self.refused.iter().map(weight_of)).sum()
     }
 }
 
@@ -92,7 +98,7 @@ impl Tails {
     /// Whether the leader may run further ahead by these `edits`.
     #[inline]
     pub(super) fn has_room_for(&self, edits: &[Unconfirmed]) -> bool {
-        self.weight + edits.iter().map(Unconfirmed::weight).sum::<usize>() <= limits::TAIL_BYTES
+        self.weight + edits.iter().map(|it| it.weight).sum::<usize>() <= limits::TAIL_BYTES
     }
 
     /// Whether it takes no edits before a sync: one has begun, an owner has refused an edit, or none has confirmed one in time.
@@ -117,7 +123,7 @@ impl Tails {
 
     #[inline]
     pub(super) fn push(&mut self, vnode: Vnode, edit: Unconfirmed) {
-        self.weight += edit.weight();
+        self.weight += edit.weight;
         let tail = self.of(vnode);
         always("a tail ascends by ballot", || {
             tail.edits.back().is_none_or(|last| last.ballot <= edit.ballot)
@@ -135,7 +141,7 @@ impl Tails {
             edits.shrink_to(KEPT_CAPACITY);
             *is_closed = false;
         }
-        self.weight -= edit.weight();
+        self.weight -= edit.weight;
         Some(edit)
     }
 
@@ -206,13 +212,13 @@ mod tests {
     fn edit(bits: u64) -> Unconfirmed {
         let (ballot, key) = (Tag::from_bits(bits).unwrap(), Key::new("k").unwrap());
         let edit = Entry::edit(Tag::FIRST, ballot, None);
-        Unconfirmed { ballot, key, edit, replaced: Found::Nothing, receipt: None, missed_by: Vec::new() }
+        Unconfirmed::new(ballot, &(key, edit), Found::Nothing, None)
     }
 
     #[test]
     fn a_tail_is_bounded_in_size_and_age() {
         let mut tails = Tails::default();
-        for bits in 1..=limits::TAIL_BYTES / edit(1).weight() {
+        for bits in 1..=limits::TAIL_BYTES / edit(1).weight {
             tails.push(VNODE, edit(bits as u64));
         }
         assert!(!tails.has_room_for(&[edit(1)]));

@@ -157,7 +157,7 @@ fn unconfirmed_edits_are_hidden_from_copies_and_taken_back_without_the_writes_be
     for (name, ballot, replaced) in made {
         let (key, edit, ballot) = (key(name), edit(ballot, 1), tag(ballot));
         owner.write(name, &edit);
-        let edit = Unconfirmed { ballot, key, edit, replaced, receipt: None, missed_by: Vec::new() };
+        let edit = Unconfirmed::new(ballot, &(key, edit), replaced, None);
         owner.0.lanes().promises(VNODE).tails.push(VNODE, edit);
     }
     let copies = || {

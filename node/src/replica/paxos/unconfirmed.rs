@@ -35,7 +35,7 @@ impl Acceptor<'_> {
         &self,
         confirmed: &[(Vnode, Tag)],
         needed: impl Fn(&Unconfirmed) -> bool,
-    ) -> Vec<Unconfirmed> {
+    ) -> Vec<(Vnode, Unconfirmed)> {
         let mut taken = Vec::new();
         let of_one_lane = confirmed.chunk_by(|a, b| self.lanes.of(a.0) == self.lanes.of(b.0));
         for some in of_one_lane.flat_map(|all| all.chunks(limits::PREFETCHED)) {
@@ -44,7 +44,7 @@ impl Acceptor<'_> {
             for &(vnode, through) in some {
                 while let Some(edit) = tails.pop(vnode, through) {
                     if needed(&edit) {
-                        taken.push(edit);
+                        taken.push((vnode, edit));
                     }
                 }
             }
@@ -125,7 +125,8 @@ impl Acceptor<'_> {
         self.lanes.promises(vnode).tails.close(vnode);
         let Some(ballots) = self.tail(vnode) else { return };
         let (view, now) = (self.local.cluster.view(), self.local.now());
-        let mut edits = self.take_tails(&[(vnode, *ballots.end())], |_| true);
+        let taken = self.take_tails(&[(vnode, *ballots.end())], |_| true);
+        let mut edits = Vec::from_iter(taken.into_iter().map(|(_, edit)| edit));
         self.lanes.promises(vnode).note_rival(vnode, *ballots.end());
         *self.lanes.promises(vnode).tails.discarded(vnode) = Some(ballots.clone());
         self.local.vnodes.losses.note_discarded(now);

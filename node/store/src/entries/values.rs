@@ -3,7 +3,7 @@
 use super::{Entries, pieces};
 use crate::{
     arena::Loc,
-    body::{self, Form, Pages, Ticket},
+    body::{self, Body, Form, Pages, Ticket},
     limits, record,
 };
 use bytes::Bytes;
@@ -62,6 +62,15 @@ impl Entries {
     /// The [size](Value::size) of the value as it lies in memory.
     pub(crate) fn value_size(&self, at: Loc) -> usize {
         if self.form(at).is_string() { self.stored_len(at) } else { self.value(at).size() }
+    }
+
+    /// Whether the entry has `value`, whose `body` this is. A long collection takes too long to compare under the lock, so only its
+    /// size counts.
+    pub(crate) fn may_hold(&self, at: Loc, value: &Value, body: &Body<'_>) -> bool {
+        if self.form(at) == body.form && body.form.prefix_len() == 0 {
+            return self.encoded(at) == body.bytes;
+        }
+        self.value_size(at) == value.size() && (value.long().is_some() || self.value(at) == *value)
     }
 
     /// Whether the entry is a hash whose fields have all expired at `now`.

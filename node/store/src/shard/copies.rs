@@ -49,7 +49,7 @@ impl Shard {
     pub(super) fn is_extra(
         &self,
         place: Place<'_>,
-        entry: &Entry,
+        (entry, body): (&Entry, &Body<'_>),
         found: Option<Loc>,
         (cause, holders): (Cause, Holders),
     ) -> bool {
@@ -71,12 +71,7 @@ impl Shard {
             return is_at_one && !(is_touch && record::is_guarded(self.entries.head(at)));
         }
         let was_extra = self.is_outside_policy(at);
-        // A long collection takes too long to compare under the lock, so in doubt it is kept.
-        let keeps_value = || {
-            self.entries.value_size(at) == value.size()
-                && (value.long().is_some() || self.entries.value(at) == *value)
-        };
-        if is_touch { was_extra } else { is_at_one && (was_extra || !keeps_value()) }
+        if is_touch { was_extra } else { is_at_one && (was_extra || !self.entries.may_hold(at, value, body)) }
     }
 
     /// The list for a value that the policy may evict, and does not have yet.
