@@ -116,7 +116,7 @@ impl Phases {
         let snapshot = || world.cluster.snapshot(&world.journal);
         let (at_heal, evicts) = (snapshot(), world.has_evicted());
         if !world.has_only_sessions() {
-            world.add_memory(world.cluster.nodes());
+            world.add_memory((0..world.cluster.size()).collect());
         }
         if let Err(why) = self.cluster.0.await_health().await {
             world.object("recovery", why);

@@ -22,7 +22,8 @@ use parking_lot::Mutex;
 use shoal_peer::transfer::{Chunk, Wanted};
 use shoal_proto::{
     types::{
-        Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, Version, Vnode, VnodeSummary,
+        Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, UnixMillis, Version, Vnode,
+        VnodeSummary,
     },
     wire::{region::v1::envelope::Body, replica::v1 as wire},
 };
@@ -148,6 +149,7 @@ impl Comparison<'_> {
         let (vnode, end) = (self.owners.vnode, Tag::from_bits(u64::MAX)?);
         let (above, through) = if gap.is_some() { (None, end) } else { (window.above, window.through) };
         let mut listing = Listing { vnode, above, through, after: None, limit: limits::ROUND_PAGE as u32 };
+        let mut is_complete = true;
         loop {
             let theirs = self.their_list(listing).await?;
             // Newer versions here make older ones from there needless.
@@ -156,12 +158,30 @@ impl Comparison<'_> {
             let (last, (theirs, ours)) = (mend::covered(&pages).unwrap_or(u64::MAX), pages.split_last()?);
             let Difference { wanted, changes } = difference::between(ours, theirs, last, vnode, window, gap);
             self.import(changes, arrival).await?;
-            self.fetch(&wanted, arrival).await?;
+            // Keys without room must not hold up the deletions and pops that would make room for them.
+            let (new, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|it| self.needs_room(it));
+            is_complete &= self.fetch(&others, arrival).await.is_some();
+            is_complete = is_complete
+                && (new.is_empty() || !self.is_out_of_memory())
+                && self.fetch(&new, arrival).await.is_some();
             if last == u64::MAX {
-                return Some(());
+                return is_complete.then_some(());
             }
             listing.after = Some(last);
         }
+    }
+
+    /// Whether a wanted version adds a key to a store that may run out of memory.
+    fn needs_room(&self, (hash, version): &(u64, Version)) -> bool {
+        let store = &self.regions.replicas.local.store;
+        store.can_fill_up() && !version.dead && !store.holds(self.owners.vnode, *hash)
+    }
+
+    /// Whether this node has had no room for a write since the last look.
+    fn is_out_of_memory(&self) -> bool {
+        let local = &self.regions.replicas.local;
+        let period = (self.regions.settle_step / LOOKS).as_millis() as u64;
+        local.vnodes.losses.has_refused(UnixMillis(local.now().0.saturating_sub(period)))
     }
 
     async fn their_list(&self, Listing { vnode, above, through, after, limit }: Listing) -> Option<Page> {

@@ -237,7 +237,7 @@ impl Server {
         let groups: Vec<_> =
             by_owners.into_values().map(|(vnode, changes)| self.copy(vnode, changes.into())).collect();
         match join_all(groups).await.contains(&false) {
-            true => Err("too few owners have taken the write".into()),
+            true => Err("too few owners have taken the write: they are down, slow or out of memory".into()),
             false => Ok(Body::Done(Accepted {})),
         }
     }

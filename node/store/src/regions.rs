@@ -150,7 +150,8 @@ impl Store {
         Some(VnodeSummary { marks, through, checksum: covers.then_some(checksum) })
     }
 
-    /// Takes a change from another region, unless something newer is held or may have been forgotten.
+    /// Takes a change from another region, unless something newer is held or may have been forgotten. A value without room
+    /// counts as evicted, or is refused if the policy spares it.
     #[doc(hidden)]
     pub fn import(
         &self,
@@ -167,10 +168,9 @@ impl Store {
                 if self.prepare_put(vnode, key, &entry, Holders::Several, now) {
                     self.lock_shard(place.hash).import(place, &entry, arrival, now)?;
                     self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
+                } else if self.spares(&entry) {
+                    return Err(Refusal::Full);
                 } else {
-                    if self.spares(&entry) {
-                        self.lock_shard(place.hash).note_lost(crate::weight(key, &entry));
-                    }
                     // The older value must not stay.
                     self.lock_shard(place.hash).invalidate(vnode, place.hash, entry.rank(), arrival, now)?;
                 }

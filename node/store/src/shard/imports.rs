@@ -15,7 +15,7 @@ impl Shard {
         if !self.admits(place.vnode, known, entry.rank(), arrival)? {
             return Ok(());
         }
-        // A refusal would cost the key its older value, too.
+        // A key that is here already should not stay stale.
         let is_spared = known.is_some_and(|at| self.entries.list(at) == SPARED);
         match self.put_within(
             Some(if is_spared { Allowance::Reserve } else { Allowance::Limit }),
@@ -25,6 +25,8 @@ impl Shard {
             Holders::Several,
             now,
         ) {
+            // A comparison brings it once there is room.
+            PutOutcome::Full { .. } if self.spared.includes(entry) => return Err(Refusal::Full),
             // The older value must not stay.
             PutOutcome::Full { bytes, .. } | PutOutcome::TooLarge { bytes, .. } => {
                 if self.spared.includes(entry) {

@@ -200,6 +200,32 @@ async fn a_gap_costs_no_value_that_the_policy_may_not_evict() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_was_out_of_memory_fetches_the_keys_that_it_has_refused() {
+    let flags = |mib| format!("{SMALL} --max-memory {mib}MiB --eviction-policy noeviction");
+    let mut regions = [256, 16].map(|mib| Region::new(1, &flags(mib)));
+    let cut = link(&mut regions).await;
+    let ([eu, us], written, bytes) = (&regions, keys("key", 0..200), 128 << 10);
+    fill(eu, &written, bytes).await;
+    let mut number = 0;
+    until("EACH_QUORUM says that us is out of memory", async || {
+        number += 1;
+        let answer =
+            eu.try_ask::<()>(&format!("CL EACH_QUORUM SET more{number} {}", "x".repeat(bytes))).await;
+        answer.is_err_and(|error| error.to_string().contains("out of memory"))
+    })
+    .await;
+
+    // Only a comparison can bring the deletions that make room.
+    cut.send_replace(true);
+    eu.linked(0).await;
+    let (deleted, kept) = written.split_at(170);
+    delete(eu, &[deleted, &keys("more", 1..number + 1)].concat()).await;
+    cut.send_replace(false);
+    compared(&regions).await;
+    assert_eq!((held(us, deleted).await, held(us, kept).await), (0, kept.len()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_standby_fetches_the_keys_again_that_have_become_popular() {
     let mut regions =
         [256, 16].map(|mib| Region::new(1, &format!("{SMALL} --max-memory {mib}MiB --eviction-policy lru")));

@@ -57,9 +57,8 @@ impl World {
 
     /// Raises the `max_memory` of nodes whose policy spares keys.
     pub(crate) fn add_memory(&self, machines: Vec<usize>) {
-        for (machine, node) in
-            self.cluster.running().filter(|(it, _)| machines.contains(it) && self.plan.spares(false))
-        {
+        for machine in machines.into_iter().filter(|_| self.plan.spares(false)) {
+            let Some(node) = self.cluster.node(machine) else { continue };
             self.journal.note(&format!("machine {machine} gets more memory"));
             self.cluster.tenant(machine).config.max_memory = MIN_MEMORY_BYTES;
             node.live().set(&[("max_memory", &MIN_MEMORY_BYTES.to_string())]).expect("it is the least limit");
