@@ -51,6 +51,11 @@ impl Cluster {
         self.region(region).into_iter().filter_map(|node| self.record_of(node)).max_by_key(|it| it.number())
     }
 
+    pub(crate) fn knows_former_member(&self, node: usize) -> bool {
+        let records = self.record_of(node).zip(self.newest_record(0));
+        records.is_some_and(|(own, new)| own.members().iter().any(|it| new.index_of(&it.node_id).is_none()))
+    }
+
     /// The stores of all nodes that are up, judged by the fastest clock.
     pub(crate) fn snapshot(&self, journal: &Journal) -> Snapshot {
         let at = journal.now();

@@ -35,6 +35,8 @@ pub(crate) struct Command {
     pub(crate) is_calm: bool,
     /// An owner had a value of its key as it began, and no node evicted anything until it ended.
     pub(crate) was_held: bool,
+    /// Its node has not yet heard that the others have given up a member.
+    pub(crate) asks_former_owners: bool,
     /// All owners had the same value just after it.
     pub(crate) is_everywhere: bool,
 }

@@ -47,7 +47,8 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             match call {
                 Call::Read if has_missed => {}
                 Call::List | Call::Touch if has_missed => {
-                    gone_since = gone_since.or(was_everywhere.then_some(entry))
+                    gone_since =
+                        gone_since.or((was_everywhere && !command.asks_former_owners).then_some(entry))
                 }
                 Call::Read | Call::List | Call::Touch => {
                     if let Some(since) = gone_since.take().filter(|_| *is_calm && stays_gone) {

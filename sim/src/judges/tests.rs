@@ -36,6 +36,7 @@ fn call(second: u64, call: Call, answer: Answer, change: fn(&mut Command)) -> Fa
         had_quorum,
         is_calm: true,
         was_held,
+        asks_former_owners: false,
         is_everywhere: true,
     };
     change(&mut command);
@@ -60,6 +61,7 @@ fn a_listing_leaves_out_only_what_no_owner_holds_or_will_show() {
     };
     assert_eq!(after(|it| it.was_held = true, |_| ()), "sole copies count");
     assert_eq!(after(|_| (), |_| ()), "missing keys stay gone");
+    assert_eq!(after(|it| it.asks_former_owners = true, |_| ()), "");
     assert_eq!(after(|_| (), |it| it.is_calm = false), "");
 }
 

@@ -168,6 +168,7 @@ impl Clients<'_> {
             Vec::from_iter(calls.iter().map(|(key, _)| revisions(*key).iter().any(Option::is_some))),
             look(),
         );
+        let asks_former_owners = world.cluster.knows_former_member(via);
         let (replies, after, has_evicted) = (replies.await, look(), world.has_evicted());
         sleep(PAUSE).await;
         let commands =
@@ -183,6 +184,7 @@ impl Clients<'_> {
                     had_quorum: [before.0, after.0],
                     is_calm: before.1 && after.1,
                     was_held: was_held && before.2 == after.2,
+                    asks_former_owners,
                     is_everywhere: !revisions.is_empty()
                         && revisions.iter().all(|it| it.is_some() && *it == revisions[0]),
                 };
