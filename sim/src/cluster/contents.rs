@@ -92,7 +92,8 @@ impl Cluster {
 
     /// Who owns any key, in the same way.
     pub(crate) fn owners_of(&self, key: &Key) -> Vec<usize> {
-        self.newest_view().and_then(|view| self.groups(&view, key).into_iter().next()).unwrap_or_default()
+        let owners = self.newest_view().and_then(|view| self.groups(&view, key).into_iter().next());
+        owners.into_iter().flatten().filter(|node| self.tenant(*node).region.is_some()).collect()
     }
 
     /// The number of the newest record that any node knows, and the owners by it, unless it is `known`.
@@ -115,11 +116,10 @@ impl Cluster {
         groups.map(|group| group.iter().filter_map(number).collect()).collect()
     }
 
+    /// The machine of a node, or the one on which it was switched off.
     fn number_of(&self, name: &NodeId) -> Option<usize> {
-        (0..self.size()).find(|node| {
-            let tenant = self.tenant(*node);
-            tenant.region.is_some() && tenant.config.node_id == *name
-        })
+        let machines = (0..self.size()).filter(|node| self.tenant(*node).config.node_id == *name);
+        machines.min_by_key(|node| self.tenant(*node).region.is_none())
     }
 }
 

@@ -130,7 +130,15 @@ pub(crate) fn below(floors: &[(&str, Share, f64)]) -> Vec<Violation> {
 /// Those that were not told that too few owners can be asked, of all during which enough could be.
 fn admitted(evidence: &Evidence) -> Share {
     let operations = evidence.history.operations.iter();
-    let quorum = operations.filter(|operation| operation.level == Consistency::Quorum);
+    // A client whose connections break may reach only a node that is cut off, whose refusal is right.
+    let may_stray = |call: &Operation| {
+        let kinds =
+            || evidence.incidents.iter().filter(|it| it.overlaps(call.start, call.end)).map(|it| it.kind);
+        call.via.is_none()
+            && kinds().any(|it| it == FaultKind::Loss)
+            && kinds().any(FaultKind::takes_nodes_out)
+    };
+    let quorum = operations.filter(|call| call.level == Consistency::Quorum && !may_stray(call));
     Share::of(
         quorum.filter(|operation| is_tolerated(evidence, operation, NOTICED)),
         |operation| !matches!(&operation.answer, Answer::Failed { error, .. } if error.contains("can be asked")),
