@@ -9,7 +9,7 @@
 use super::{Leader, patches::Patches};
 use crate::{
     limits, mutant,
-    replica::{Authority, Found, Links, Unconfirmed},
+    replica::{Authority, Found, Links, Sent},
     runtime_config::RuntimeConfig,
 };
 
@@ -18,10 +18,7 @@ use shoal_peer::{
     batch::{EditsMut, Op},
 };
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, NodeId, Receipt, Tag, Value, Vnode};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 /// What a leader needs to send its edits.
 #[derive(Default)]
@@ -93,11 +90,7 @@ impl Leader {
         let (fence, key) = (follows.map_or(0, Tag::to_bits), edits[0].0.as_bytes());
         for owner in links.view().co_owners(vnode) {
             if !self.replication.gather(links, owner, &Op { vnode, fence, key, action: message.action() }) {
-                self.leave_hints(
-                    &links.view().member(owner).node_id,
-                    (vnode, ballot),
-                    edits.iter().map(|(key, _)| key),
-                );
+                self.leave_hints(&links.view().member(owner).node_id, (vnode, ballot), (edits, &[]));
             }
         }
     }
@@ -111,56 +104,47 @@ impl Leader {
 
     /// Lets the edits up to these ballots spread, now that every successor will find them.
     pub(super) fn confirm(&self, through: &[(Vnode, Tag)]) {
-        let spreads = |it: &Unconfirmed| self.regions.get().is_some() || !it.missed_by.is_empty();
-        let mut lacking = BTreeMap::<_, BTreeSet<NodeId>>::new();
-        for (vnode, edit) in self.replicas.local.acceptor().take_tails(through, spreads) {
-            lacking.entry((vnode, edit.key)).or_default().extend(edit.missed_by);
+        let confirmed = self.replicas.local.acceptor().take_tails(through, |it| it.owed.is_some());
+        for (key, owed) in confirmed.into_iter().filter_map(|it| Some((it.key, it.owed?))) {
+            self.regions.get().iter().for_each(|regions| regions.copy(&key, &owed.edit));
+            owed.missed_by.iter().for_each(|node| _ = self.hints.store(node, &key, &owed.edit));
         }
-        for ((vnode, key), owners) in lacking {
-            let Some(edit) = self.confirmed_edit(vnode, &key) else { continue };
-            self.regions.get().iter().for_each(|regions| regions.copy(&key, &edit));
-            owners.iter().for_each(|node| _ = self.hints.store(node, &key, &edit));
-        }
-    }
-
-    /// The last confirmed edit of `key`. `None` if a plain write has replaced it, which spreads by itself.
-    fn confirmed_edit(&self, vnode: Vnode, key: &Key) -> Option<Entry> {
-        let local = &self.replicas.local;
-        let held = local.store.peek(vnode, key, local.now())?;
-        local.acceptor().confirmed(vnode, key, held).filter(|it| it.rank().local_ballot().is_some())
     }
 
     /// Brings an owner up that has not stored the edits of `missed`. It `is_reached` if it has answered.
     pub(in crate::coordinator) fn follow_up(&self, node: &NodeId, missed: &Accept, is_reached: bool) {
         let (local, vnode) = (&self.replicas.local, missed.vnode);
-        let keys = missed.entries.iter().map(|it| &it.0).chain(missed.patches.iter().map(|it| &it.key));
-        self.leave_hints(node, (vnode, missed.ballot.tag), keys.clone());
+        let sent = (&missed.entries[..], &missed.patches[..]);
+        self.leave_hints(node, (vnode, missed.ballot.tag), sent);
         if is_reached
             && local.acceptor().term(vnode, local.now()).is_some()
             && let Some(owner) = local.cluster.view().record().and_then(|record| record.index_of(node))
         {
             self.lane(vnode).inbox.lock().queue.note_lagging(vnode, owner);
-            keys.for_each(|key| local.acceptor().note_refused_edit(vnode, key));
+            keys(sent).for_each(|key| local.acceptor().note_refused_edit(vnode, key));
             self.sync(vnode);
         }
     }
 
-    /// Leaves hints of the `keys` that were edited under `ballot`, as soon as that is confirmed.
-    fn leave_hints<'a>(
-        &self,
-        node: &NodeId,
-        (vnode, ballot): (Vnode, Tag),
-        keys: impl Iterator<Item = &'a Key>,
-    ) {
-        if self.replicas.local.acceptor().note_missed(vnode, ballot, node) {
+    /// Leaves hints of the edits that were `sent` under `ballot`, as soon as that is confirmed.
+    fn leave_hints(&self, node: &NodeId, (vnode, ballot): (Vnode, Tag), sent: Sent<'_>) {
+        let (local, acceptor) = (&self.replicas.local, self.replicas.local.acceptor());
+        if acceptor.note_missed(vnode, ballot, sent, node) {
             return;
         }
-        for key in keys {
-            if let Some(edit) = self.confirmed_edit(vnode, key) {
+        for key in keys(sent) {
+            let held =
+                local.store.peek(vnode, key, local.now()).and_then(|it| acceptor.confirmed(vnode, key, it));
+            // A plain write that has replaced an edit reaches the owner by itself.
+            if let Some(edit) = held.filter(|it| it.rank().local_ballot().is_some()) {
                 self.hints.store(node, key, &edit);
             }
         }
     }
+}
+
+fn keys((entries, patches): Sent<'_>) -> impl Iterator<Item = &Key> {
+    entries.iter().map(|(key, _)| key).chain(patches.iter().map(|patch| &patch.key))
 }
 
 /// Whether `entry` travels as a reference.

@@ -143,6 +143,9 @@ impl Acceptor<'_> {
         for (edit, replaced) in edits.iter().zip(replaced) {
             tail.push(Unconfirmed::new(ballot.tag, edit, replaced, kept.take()));
         }
+        if self.store.has_regions() {
+            tail.iter_mut().zip(edits).for_each(|(it, (_, edit))| _ = it.owe(edit.clone()));
+        }
         always("an edit in place has the ballot that is promised for it", || {
             edits.iter().all(|(_, edit)| edit.rank().ballot() == Some(ballot.tag))
         });

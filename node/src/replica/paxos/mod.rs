@@ -36,7 +36,7 @@ pub(crate) use leader_lease::LeaderLease;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub use promises::Promises;
 pub(crate) use promises::{Term, precedes};
-pub(crate) use tails::Unconfirmed;
+pub(crate) use tails::{Sent, Unconfirmed};
 pub(crate) use transactions::COMMITTED_KEY;
 pub(crate) use witness::{OwnPromise, is_calm};
 

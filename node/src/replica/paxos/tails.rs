@@ -6,7 +6,7 @@
 use crate::{limits, store::Found};
 use prefetch_index::prefetch_index;
 use shoal_membership::hooks::always;
-use shoal_proto::types::{Entry, Key, NodeId, Receipt, Tag, UnixMillis, Value, Vnode};
+use shoal_proto::types::{Entry, Key, NodeId, Patch, Receipt, Tag, UnixMillis, Value, Vnode};
 use std::{
     collections::{BTreeSet, VecDeque},
     mem,
@@ -21,7 +21,7 @@ const OVERHEAD: usize = 512;
 /// An empty tail keeps room for so many edits.
 const KEPT_CAPACITY: usize = 8;
 
-/// What an operation has replaced under one key. The edit itself is in the store.
+/// What an operation has replaced under one key.
 #[derive(Debug)]
 pub(crate) struct Unconfirmed {
     pub(crate) ballot: Tag,
@@ -29,10 +29,21 @@ pub(crate) struct Unconfirmed {
     pub(crate) replaced: Found,
     /// The operation's receipt. Only the edit of its first key has it.
     pub(crate) receipt: Option<Arc<Receipt>>,
-    /// The owners that get a hint once it is confirmed.
-    pub(crate) missed_by: Vec<NodeId>,
+    /// Most edits reach all owners and no other region, so their new values need not stay in memory twice.
+    pub(crate) owed: Option<Box<Owed>>,
     weight: usize,
 }
+
+/// An edit that is passed on once it is confirmed. The store may have evicted it by then.
+#[derive(Debug)]
+pub(crate) struct Owed {
+    pub(crate) edit: Entry,
+    /// The owners that get a hint.
+    pub(crate) missed_by: Vec<NodeId>,
+}
+
+/// The edits of one operation, whole or as patches.
+pub(crate) type Sent<'a> = (&'a [(Key, Entry)], &'a [Patch]);
 
 /// The tails of one lane.
 #[derive(Debug, Default)]
@@ -67,7 +78,20 @@ impl Unconfirmed {
         let old_bytes = if let Found::Held(entry) = &replaced { bytes(entry) } else { 0 };
         let weight =
             weight_of(key) + bytes(edit).max(old_bytes) + receipt.as_deref().map_or(0, Receipt::bytes);
-        Self { ballot, key: key.clone(), replaced, receipt, missed_by: Vec::new(), weight }
+        Self { ballot, key: key.clone(), replaced, receipt, owed: None, weight }
+    }
+
+    /// Keeps its `edit` until it is confirmed.
+    pub(super) fn owe(&mut self, edit: Entry) -> &mut Owed {
+        self.owed.get_or_insert_with(|| Box::new(Owed { edit, missed_by: Vec::new() }))
+    }
+
+    /// Its edit, made anew from what was sent to another owner.
+    fn edit_among(&self, (entries, patches): Sent<'_>) -> Option<Entry> {
+        match (patches.iter().find(|it| it.key == self.key), &self.replaced) {
+            (Some(patch), Found::Held(base)) => patch.apply(base, self.ballot),
+            _ => entries.iter().find(|(key, _)| *key == self.key).map(|(_, edit)| edit.clone()),
+        }
     }
 }
 
@@ -146,11 +170,15 @@ impl Tails {
     }
 
     /// Notes that `owner` lacks the edits of `ballot`. False if they have left the tail.
-    pub(super) fn note_missed(&mut self, vnode: Vnode, ballot: Tag, owner: &NodeId) -> bool {
+    pub(super) fn note_missed(&mut self, vnode: Vnode, ballot: Tag, sent: Sent<'_>, owner: &NodeId) -> bool {
         let edits = &mut self.of(vnode).edits;
         let its =
             edits.partition_point(|it| it.ballot < ballot)..edits.partition_point(|it| it.ballot <= ballot);
-        edits.range_mut(its.clone()).for_each(|it| it.missed_by.push(owner.clone()));
+        for missed in edits.range_mut(its.clone()) {
+            let edit = missed.edit_among(sent);
+            always("all edits of an operation are sent together", || edit.is_some());
+            edit.into_iter().for_each(|edit| missed.owe(edit).missed_by.push(owner.clone()));
+        }
         !its.is_empty()
     }
 
@@ -225,6 +253,27 @@ mod tests {
         assert!(!tails.is_stuck(VNODE, UnixMillis(200)) && tails.is_stuck(VNODE, UnixMillis(201)));
         assert!(tails.pop(VNODE, Tag::FIRST).is_some() && tails.pop(VNODE, Tag::FIRST).is_none());
         assert!(tails.has_room_for(&[edit(1)]));
+    }
+
+    #[test]
+    fn a_missed_edit_is_owed_whole_even_if_it_was_sent_as_a_patch() {
+        let (key, owner) = (Key::new("k").unwrap(), NodeId::new("away").unwrap());
+        let [base, new] = [(1, "old text"), (2, "new text")].map(|(bits, text)| {
+            Entry::edit(
+                Tag::FIRST,
+                Tag::from_bits(bits << 12 | 1).unwrap(),
+                Some((Value::new(text).unwrap(), None)),
+            )
+        });
+        let (ballot, patch) = (new.rank().ballot().unwrap(), [Patch::between(&key, &base, &new).unwrap()]);
+        let whole = [(key, new)];
+        for sent in [(&whole[..], &[][..]), (&[], &patch)] {
+            let mut tails = Tails::default();
+            tails.push(VNODE, Unconfirmed::new(ballot, &whole[0], Found::Held(base.clone()), None));
+            assert!(tails.note_missed(VNODE, ballot, sent, &owner));
+            let owed = tails.pop(VNODE, ballot).unwrap().owed.unwrap();
+            assert_eq!((&owed.edit, owed.missed_by), (&whole[0].1, vec![owner.clone()]));
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Hints, repairs and copies for regions travel key by key. With an unconfirmed edit they would merge two histories.
 
-use super::{Acceptor, Unconfirmed};
+use super::{Acceptor, Sent, Unconfirmed};
 use crate::{limits, mutant, store::Found};
 use shoal_proto::types::{Entry, Key, Listed, NodeId, Receipt, Tag, UnixMillis, Version, Vnode};
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
@@ -35,7 +35,7 @@ impl Acceptor<'_> {
         &self,
         confirmed: &[(Vnode, Tag)],
         needed: impl Fn(&Unconfirmed) -> bool,
-    ) -> Vec<(Vnode, Unconfirmed)> {
+    ) -> Vec<Unconfirmed> {
         let mut taken = Vec::new();
         let of_one_lane = confirmed.chunk_by(|a, b| self.lanes.of(a.0) == self.lanes.of(b.0));
         for some in of_one_lane.flat_map(|all| all.chunks(limits::PREFETCHED)) {
@@ -44,7 +44,7 @@ impl Acceptor<'_> {
             for &(vnode, through) in some {
                 while let Some(edit) = tails.pop(vnode, through) {
                     if needed(&edit) {
-                        taken.push((vnode, edit));
+                        taken.push(edit);
                     }
                 }
             }
@@ -53,8 +53,8 @@ impl Acceptor<'_> {
     }
 
     /// Notes that `owner` lacks the edits of `ballot`. False if they have left the tail.
-    pub(crate) fn note_missed(&self, vnode: Vnode, ballot: Tag, owner: &NodeId) -> bool {
-        self.lanes.promises(vnode).tails.note_missed(vnode, ballot, owner)
+    pub(crate) fn note_missed(&self, vnode: Vnode, ballot: Tag, sent: Sent<'_>, owner: &NodeId) -> bool {
+        self.lanes.promises(vnode).tails.note_missed(vnode, ballot, sent, owner)
     }
 
     /// Notes that an owner has refused an edit of `key`.
@@ -125,8 +125,7 @@ impl Acceptor<'_> {
         self.lanes.promises(vnode).tails.close(vnode);
         let Some(ballots) = self.tail(vnode) else { return };
         let (view, now) = (self.local.cluster.view(), self.local.now());
-        let taken = self.take_tails(&[(vnode, *ballots.end())], |_| true);
-        let mut edits = Vec::from_iter(taken.into_iter().map(|(_, edit)| edit));
+        let mut edits = self.take_tails(&[(vnode, *ballots.end())], |_| true);
         self.lanes.promises(vnode).note_rival(vnode, *ballots.end());
         *self.lanes.promises(vnode).tails.discarded(vnode) = Some(ballots.clone());
         self.local.vnodes.losses.note_discarded(now);
