@@ -22,8 +22,7 @@ use parking_lot::Mutex;
 use shoal_peer::transfer::{Chunk, Wanted};
 use shoal_proto::{
     types::{
-        Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, UnixMillis, Version, Vnode,
-        VnodeSummary,
+        Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, Version, Vnode, VnodeSummary,
     },
     wire::{region::v1::envelope::Body, replica::v1 as wire},
 };
@@ -158,12 +157,14 @@ impl Comparison<'_> {
             let (last, (theirs, ours)) = (mend::covered(&pages).unwrap_or(u64::MAX), pages.split_last()?);
             let Difference { wanted, changes } = difference::between(ours, theirs, last, vnode, window, gap);
             self.import(changes, arrival).await?;
-            // Keys without room must not hold up the deletions and pops that would make room for them.
+            // New keys without room must not hold up the deletions and pops that would make room for them.
             let (new, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|it| self.needs_room(it));
             is_complete &= self.fetch(&others, arrival).await.is_some();
-            is_complete = is_complete
-                && (new.is_empty() || !self.is_out_of_memory())
-                && self.fetch(&new, arrival).await.is_some();
+            // The first key goes alone, so that a region without room fetches little in vain.
+            let (first, rest) = new.split_at(new.len().min(1));
+            for keys in [first, rest] {
+                is_complete = is_complete && self.fetch(keys, arrival).await.is_some();
+            }
             if last == u64::MAX {
                 return is_complete.then_some(());
             }
@@ -175,13 +176,6 @@ impl Comparison<'_> {
     fn needs_room(&self, (hash, version): &(u64, Version)) -> bool {
         let store = &self.regions.replicas.local.store;
         store.can_fill_up() && !version.dead && !store.holds(self.owners.vnode, *hash)
-    }
-
-    /// Whether this node has had no room for a write since the last look.
-    fn is_out_of_memory(&self) -> bool {
-        let local = &self.regions.replicas.local;
-        let period = (self.regions.settle_step / LOOKS).as_millis() as u64;
-        local.vnodes.losses.has_refused(UnixMillis(local.now().0.saturating_sub(period)))
     }
 
     async fn their_list(&self, Listing { vnode, above, through, after, limit }: Listing) -> Option<Page> {

@@ -36,11 +36,7 @@ impl LocalReplica {
             }
             self.forget_gone(&view, vnode, key);
         }
-        self.store.import(vnode, change, arrival, self.now()).inspect_err(|refusal| {
-            if *refusal == Refusal::Full {
-                self.vnodes.losses.note_refused(self.now());
-            }
-        })?;
+        self.store.import(vnode, change, arrival, self.now())?;
         match change {
             Change::Entry(key, entry) => self.tell_leases(vnode, || self.store.hash(key), &entry.rank()),
             Change::Invalidate(_, hash, version) => self.tell_leases(vnode, || *hash, version),

@@ -150,8 +150,8 @@ impl Store {
         Some(VnodeSummary { marks, through, checksum: covers.then_some(checksum) })
     }
 
-    /// Takes a change from another region, unless something newer is held or may have been forgotten. A value without room
-    /// counts as evicted, or is refused if the policy spares it.
+    /// Takes a change from another region, unless something newer is held or may have been forgotten. A full store refuses
+    /// a value that its policy spares, and counts any other as evicted.
     #[doc(hidden)]
     pub fn import(
         &self,
