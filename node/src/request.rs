@@ -149,7 +149,7 @@ pub enum CoordinatorError {
         /// It may still take effect.
         maybe: bool,
     },
-    /// Owners have no room for the write and evict nothing.
+    /// Owners have no room for the write, or for the repair that a read needs, and evict nothing.
     #[error("memory is full and nothing is evicted")]
     Full {
         /// Some owners have taken the write, too few for its level.

@@ -156,6 +156,21 @@ async fn other_protocols_drain_a_full_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_whose_repair_finds_no_room_says_so() {
+    let mut cluster = start(3, NO_EVICTION).await;
+    cluster.kill_node(2).await;
+    cluster.node(0).live().set(&[("max_memory", "64MiB")]).unwrap();
+    let (mut client, value) = (cluster.connect(0).await, "v".repeat(100_000));
+    for n in 0.. {
+        check(&mut client, &format!("SET {n} {value}"), "OK").await;
+        let answer = ask(&mut client, &format!("CL QUORUM GET {n}")).await;
+        if answer != value {
+            return assert!(answer.starts_with(FULL), "{answer}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pops_succeed_beside_pushes_that_find_no_room() {
     let cluster = start(3, NO_EVICTION).await;
     let client = &mut connect_at_all(cluster.resp(0)).await;

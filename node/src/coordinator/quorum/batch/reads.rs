@@ -11,7 +11,7 @@ use crate::{
             delivery::{in_batch, is_late},
             each_place, mutants, places_of,
             read::{Mode, Read, Step, Terms, Vote},
-            write::Quorums,
+            write::{Failure, Quorums},
         },
     },
     mutant,
@@ -467,22 +467,23 @@ impl Driver<'_, '_> {
         self.spread(Writing::of_repair(self.owned_key(), change, quorums, (read, found)));
     }
 
-    /// Goes on once the repair has ended. `Ok(false)` says that the lagging owners are full or gone.
-    pub(super) fn after_repair(&mut self, (read, found): (Read, Found), is_repaired: Result<bool, ()>) {
+    /// Goes on once the repair has ended. It has timed out if it has no `result`.
+    pub(super) fn after_repair(&mut self, (read, found): (Read, Found), result: Option<Result<(), Failure>>) {
         let level = self.read_level();
-        if is_repaired == Ok(true) {
+        if let Some(Ok(())) = result {
             sometimes("blocking repair");
             self.batch.crash_point = Some("repaired, not answered");
             self.batch.coordinator.metrics.read_repairs.inc(level);
             return self.after_owners(Found { repaired: true, is_agreed: false, ..found });
         }
         sometimes("repair failed");
-        match (is_repaired, read.without_repair()) {
-            (Ok(_), Some(mode)) => self.read(mode),
-            (Ok(_), None) => self.fail_read(self.unavailable(level, read.holders().into(), false)),
-            (Err(()), _) => {
-                self.fail_read(self.timed_out(level, (read.terms.required, read.answered()), false))
+        match (result, read.without_repair()) {
+            (Some(_), Some(mode)) => self.read(mode),
+            (Some(Err(Failure::Full { .. })), None) => {
+                self.fail_read(CoordinatorError::Full { maybe: false })
             }
+            (Some(_), None) => self.fail_read(self.unavailable(level, read.holders().into(), false)),
+            (None, _) => self.fail_read(self.timed_out(level, (read.terms.required, read.answered()), false)),
         }
     }
 

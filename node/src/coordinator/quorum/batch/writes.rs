@@ -334,7 +334,7 @@ impl Driver<'_, '_> {
             writing.attempt.starting = 0;
             is_stale = self.send(&mut writing, &holders, starting);
         } else if let Some(read) = writing.repairs.take() {
-            return self.after_repair(*read, Err(()));
+            return self.after_repair(*read, None);
         } else if mutant::active("acknowledge_at_timeout") {
             return self.after_owners_stored(writing);
         } else {
@@ -350,7 +350,7 @@ impl Driver<'_, '_> {
     fn conclude_write(&mut self, failure: Option<Failure>) {
         let Some(mut writing) = self.take_writing() else { return };
         if let Some(read) = writing.repairs.take() {
-            return self.after_repair(*read, Ok(failure.is_none()));
+            return self.after_repair(*read, Some(failure.map_or(Ok(()), Err)));
         }
         let error = match failure {
             None => return self.after_owners_stored(writing),
