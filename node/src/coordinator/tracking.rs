@@ -2,7 +2,7 @@
 
 use super::{Coordinator, Job, RequestOptions};
 use shoal_membership::{ClusterView, hooks::mutant};
-use shoal_proto::types::{Consistency, Key, NodeId, Version};
+use shoal_proto::types::{Consistency, Key, NodeId, Settings, Version};
 
 impl Coordinator {
     /// The hash that [`Self::hears_of`] would tell if this node owned `key`.
@@ -19,6 +19,13 @@ impl Coordinator {
             local.store.is_whole() && (local.is_current(vnode, self.now()) || mutant::track_in_empty_store());
         (gets_every_version || view.owners(vnode).len() == 1 || local.store.holds(vnode, hash))
             .then_some(hash)
+    }
+
+    /// Changes with each flush that may remove a value which a client has read, and which this owner has never received.
+    pub(crate) fn unreported_flushes(&self) -> Option<Settings> {
+        let view = self.cluster.view();
+        let settings = view.record().filter(|_| !self.has_sole_owners())?.settings();
+        settings.last_flush().map(|_| settings.shared())
     }
 
     /// The other owners of `key`: those that may answer a read now, and those that are down.

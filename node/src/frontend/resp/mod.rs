@@ -296,14 +296,18 @@ impl RespFrontend {
         }
     }
 
-    /// Has clients drop their copies and blocked ones try again after each swap of databases, until `shutdown` completes.
+    /// Until `shutdown`, tells clients to drop their copies after each flush or swap of databases. After a swap, blocked ones try again.
     pub async fn follow_swaps(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
-        let mut known = self.backend.databases();
+        let flushes = || self.dispatcher.as_ref()?.coordinator.unreported_flushes();
+        let (mut known, mut flushed) = (self.backend.databases(), flushes());
         let mut topologies = pin!(self.info.topologies().take_until(shutdown));
         while topologies.next().await.is_some() {
+            let is_flushed = std::mem::replace(&mut flushed, flushes()) != flushed;
             if std::mem::replace(&mut known, self.backend.databases()) != known {
                 self.tracker.all_changed();
                 self.waiters.wake_all();
+            } else if is_flushed {
+                self.tracker.all_changed();
             }
         }
     }

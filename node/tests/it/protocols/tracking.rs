@@ -81,6 +81,11 @@ impl Keeper {
         self.copies.insert(key.to_owned(), value);
     }
 
+    async fn hears_of_flush(&mut self) {
+        while !changed(&mut self.client).await.is_empty() {}
+        self.copies.clear();
+    }
+
     async fn drop_changed(&mut self, first: &str) {
         assert_eq!(first, ">2");
         for key in changed_keys(&mut self.client).await {
@@ -111,6 +116,8 @@ async fn who_keeps_copies_is_told_of_every_change() {
     keeper.reads("a", "1").await;
     keeper.reads("b", "1").await;
     let _: () = redis::cmd("FLUSHALL").query_async(&mut other).await.unwrap();
+    keeper.hears_of_flush().await;
+    cluster.node(0).local().wait_swept().await;
     keeper.reads("a", "_").await;
     keeper.reads("b", "_").await;
     let mut client = keeper.client;
@@ -118,6 +125,21 @@ async fn who_keeps_copies_is_told_of_every_change() {
     assert_eq!(read(&mut client, "a").await, "_");
     let _: () = other.set("a", "2").await.unwrap();
     eventually("nobody is told", async || read(&mut client, "a").await == "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flush_is_told_even_by_an_owner_that_has_missed_the_value() {
+    let cluster = TestCluster::start(3).await;
+    let (other, local, key) =
+        (cluster.connect(1).await, cluster.node(0).local(), types::Key::new("k").unwrap());
+    ask::<()>(&other, "CL ALL SET k v").await.unwrap();
+    let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
+    local.store.forget(vnode, &key, local.store.peek(vnode, &key, local.now()).unwrap().rank().tag);
+    let mut keeper = Keeper { client: tracking(&cluster, 0, &[]).await, copies: BTreeMap::new() };
+    keeper.reads("k", "v").await;
+    ask::<()>(&other, "FLUSHALL").await.unwrap();
+    keeper.hears_of_flush().await;
+    keeper.reads("k", "_").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
