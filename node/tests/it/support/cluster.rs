@@ -66,9 +66,12 @@ pub(crate) struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts `count` nodes with N=3 and waits until all are ready and know each other.
+    /// Starts `count` nodes with N=3 and the default timeouts, and waits until all are ready and know each other.
     pub(crate) async fn start(count: usize) -> Self {
-        Self::start_with(count, |_| ()).await
+        Self::start_with(count, |config| {
+            config.request_timeout = NodeConfig::local(config.listen, &[]).request_timeout
+        })
+        .await
     }
 
     pub(crate) async fn start_with(count: usize, change: impl Fn(&mut NodeConfig)) -> Self {
@@ -279,7 +282,6 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 pub(crate) fn for_edits(config: &mut NodeConfig) {
     config.vnodes = 16;
     config.request_timeout = Duration::from_secs(30);
-    config.read_patience = Duration::from_secs(5);
 }
 
 pub(crate) fn config(listen: ListenAddresses, seeds: Vec<String>, replicas: usize) -> NodeConfig {
