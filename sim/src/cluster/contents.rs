@@ -51,9 +51,9 @@ impl Cluster {
         self.region(region).into_iter().filter_map(|node| self.record_of(node)).max_by_key(|it| it.number())
     }
 
-    pub(crate) fn knows_former_member(&self, node: usize) -> bool {
-        let records = self.record_of(node).zip(self.newest_record(0));
-        records.is_some_and(|(own, new)| own.members().iter().any(|it| new.index_of(&it.node_id).is_none()))
+    pub(crate) fn is_removed_unawares(&self, node: usize) -> bool {
+        let is_member = |record: Arc<RingRecord>| record.index_of(&self.id(node)).is_some();
+        self.record_of(node).is_some_and(is_member) && !self.newest_record(0).is_some_and(is_member)
     }
 
     /// The stores of all nodes that are up, judged by the fastest clock.

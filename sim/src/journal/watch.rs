@@ -82,6 +82,10 @@ impl Sightings {
         self.looks += 1;
         for node in (0..cluster.size()).filter(|_| self.looks % 4 == 1) {
             let Some(mut held) = cluster.held(node) else { continue };
+            let stats = cluster.node(node).map(|it| it.local().store.stats());
+            if stats.is_some_and(|it| 100 * (it.marker_bytes + it.ghost_bytes) > 45 * it.max_bytes) {
+                journal.add_since(now, Event::Crowded);
+            }
             if held.bytes <= held.max_bytes {
                 self.beyond.remove(&node);
             } else if self.beyond.insert(node) {

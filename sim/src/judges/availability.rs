@@ -83,11 +83,13 @@ impl Run<'_> {
         silences.chain(self.evidence.incidents.iter().cloned()).collect()
     }
 
-    /// Whether a call was refused for lack of room, in a run in which a node has filled up with keys that it may not evict.
+    /// Whether a call was refused for lack of room, which tombstones or keys that the policy spares explain.
     pub(super) fn is_out_of_memory(&self, call: &Entry) -> bool {
+        let is_near = |look: &Entry| look.to.0.abs_diff(call.to.0) < 1_000_000;
+        let is_filled = || self.evidence.peaks.values().any(|peak| 2 * peak.bytes > peak.max_bytes);
         call.fate != Fate::Done
             && ["OOM", "memory is full"].iter().any(|error| call.text.contains(error))
-            && self.plan.spares(false)
-            && self.evidence.peaks.values().any(|peak| 2 * peak.bytes > peak.max_bytes)
+            && ((self.plan.spares(false) && is_filled())
+                || events!(self, Event::Crowded => ()).any(|it| is_near(it.0)))
     }
 }

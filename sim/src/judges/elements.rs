@@ -35,7 +35,7 @@ pub(crate) struct Command {
     pub(crate) is_calm: bool,
     /// An owner had a value of its key as it began, and no node evicted anything until it ended.
     pub(crate) was_held: bool,
-    /// Its node has not yet heard that the others have given up a member.
+    /// Its node has not yet heard that it is no member any more.
     pub(crate) asks_former_owners: bool,
     /// All owners had the same value just after it.
     pub(crate) is_everywhere: bool,
@@ -84,6 +84,11 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
                 expected.doubt_all();
             }
             expected.is_spared = !command.may_be_evicted && !is_flushed;
+            // With regions, only `DEL` removes a key that it finds evicted.
+            let is_idle = command.answer == Answer::Missing && !entry.text.contains(" DEL ");
+            if is_idle && command.may_be_evicted && !run.plan.shape.regions.is_empty() {
+                return None;
+            }
             let (promise, element) = expected.judge(command.call, &command.answer).err()?;
             Some(run.blame(promise, &format!("element {element}"), entry, Some(element)))
         })

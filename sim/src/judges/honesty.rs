@@ -41,7 +41,8 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             && (out.contains(&via) || 2 * out.len() >= copies);
         // In the simulator a lost packet breaks the client's connection, which no check sees.
         let is_dropped = run.plan.options.weather.loss_percent > 0 && !call.text.contains("QUORUM");
-        is_unforeseen || is_dropped || faults().any(|it| call.from < it.from.plus(EXEMPT))
+        let is_overtaken = call.text.contains("was flushed past") && run.flushes()(call.from, call.to);
+        is_unforeseen || is_dropped || is_overtaken || faults().any(|it| call.from < it.from.plus(EXEMPT))
     };
     let lie = promised.iter().find(|(call, it)| call.fate != Fate::Done && !is_excused(call, it.via));
     let lie =

@@ -83,6 +83,8 @@ pub(crate) enum Event {
     Blackout(usize),
     /// Since it was last ready, this node has given up waiting for the memory of a vnode.
     GaveUp(usize),
+    /// Tombstones take about half of a node's memory, so it refuses writes under any policy.
+    Crowded,
     /// All nodes were frozen together.
     Standstill,
 }

@@ -51,7 +51,8 @@ pub(crate) enum Event {
 }
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let mut promises = Promises { regions: run.plan.shape.regions.len(), ..Promises::default() };
+    let (regions, spares) = (run.plan.shape.regions.len(), run.plan.spares(false));
+    let mut promises = Promises { regions, spares, ..Promises::default() };
     for (entry, event) in run.history.iter().filter(|(it, _)| !run.is_forfeited(None, SimTime(0), it.to)) {
         let super::Event::Region(event) = event else {
             event
@@ -120,6 +121,8 @@ struct KeyRecord {
 #[derive(Default)]
 struct Promises {
     regions: usize,
+    /// The policy evicts no value without an expiry.
+    spares: bool,
     keys: [KeyRecord; KEYS],
     /// The tags of acknowledged values, by the number of their call.
     tags: BTreeMap<u64, Tag>,
@@ -201,13 +204,13 @@ impl Promises {
         let least = writes.iter().filter(|write| !write.may_be_lost).map(|write| write.tag).max();
         let values: Vec<_> =
             copies.iter().filter_map(|(_, copy)| Some(copy.as_ref()?.version().exported())).collect();
-
         let newest = writes.iter().max_by_key(|write| write.tag);
-        let kept = newest.filter(|it| {
-            it.has_value && !it.may_be_lost && !is_uncertain && !self.is_purged && !evicts[it.region]
-        });
+        let kept = newest.filter(|it| it.has_value && !it.may_be_lost && !is_uncertain);
+        let keeps_own = |region: usize| self.spares || !(self.is_purged || evicts[region]);
         // The eviction record of a third region may arrive before the value.
-        let must_hold = |region| kept.is_some_and(|it| it.region == region || !evicts.contains(&true));
+        let all_keep = !self.is_purged && !evicts.contains(&true);
+        let must_hold =
+            |region| kept.is_some_and(|it| all_keep || (it.region == region && keeps_own(region)));
         if let Some((region, _)) = copies.iter().find(|(region, copy)| copy.is_none() && must_hold(*region)) {
             self.blame(
                 least,

@@ -38,12 +38,24 @@ pub(super) fn registers(run: &Run) -> Vec<Violation> {
             evidence.history.replicas = evidence.history.replicas.max(2);
             violations.extend(invariants::copies::check(&evidence));
         }
+        violations.extend(without_floors(invariants::check_all(&evidence)));
         if evidence.evicts {
-            violations.extend(invariants::freshness::check_hits(&evidence));
+            violations.extend(beside_evictions(run, evidence));
         }
-        [without_floors(invariants::check_all(&evidence)), violations].concat()
+        violations
     };
     [true, false].map(judge).concat()
+}
+
+/// An eviction explains the miss of a key that the policy may evict, and nothing else that clients see.
+fn beside_evictions(run: &Run, mut evidence: Evidence) -> Vec<Violation> {
+    let calls = &mut evidence.history.operations;
+    let expires = |it: &Operation| matches!(it.action, Action::Write { ttl: Some(_) } | Action::Touch { .. });
+    let evictable =
+        BTreeSet::from_iter(calls.iter().filter(|it| !run.plan.spares(expires(it))).map(|it| it.key));
+    calls.retain(|it| !(matches!(it.answer, Answer::Miss { .. }) && evictable.contains(&it.key)));
+    let seen = invariants::SEEN_BY_CLIENTS.iter().flat_map(|check| check(&evidence));
+    seen.chain(invariants::flush::check(&evidence)).collect()
 }
 
 /// Those need to know of episodes and of full nodes, so they have a [judge](super::availability) of their own.

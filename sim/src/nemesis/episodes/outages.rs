@@ -190,8 +190,8 @@ impl Stage<'_> {
                 // It may refuse to start with less memory than its snapshot needs, but not with as much as it had.
                 if self.memory.is_some()
                     && !until(Duration::from_millis(300), || cluster.node(node).is_some()).await
+                    && cluster.take_exit(node).is_some()
                 {
-                    cluster.take_exit(node);
                     world.start(node, before);
                 }
             }

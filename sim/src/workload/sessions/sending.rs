@@ -168,7 +168,7 @@ impl Clients<'_> {
             Vec::from_iter(calls.iter().map(|(key, _)| revisions(*key).iter().any(Option::is_some))),
             look(),
         );
-        let asks_former_owners = world.cluster.knows_former_member(via);
+        let asks_former_owners = world.cluster.is_removed_unawares(via);
         let (replies, after, has_evicted) = (replies.await, look(), world.has_evicted());
         sleep(PAUSE).await;
         let commands =
