@@ -711,6 +711,8 @@ pub const REPORT_LIFE: Duration = Duration::from_secs(1);
 
 /// Bytes that scripts may add at one leader to a prefix that has reached its quota, until its usage falls.
 pub(crate) const QUOTA_RESERVE_BYTES: u64 = 256 * 1024;
+/// So many of those scripts are recognised if they run again.
+pub(crate) const QUOTA_CHARGED_SCRIPTS: usize = 64;
 
 const KEY_AND_VALUE: usize = shoal_proto::types::MAX_KEY_BYTES + shoal_proto::types::MAX_VALUE_BYTES;
 

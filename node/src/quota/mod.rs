@@ -17,8 +17,12 @@ use parking_lot::Mutex;
 use rate::Bucket;
 use shoal_proto::types::{Key, Keyspace, Output, Quota};
 use smallvec::SmallVec;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 use tokio::{sync::Notify, time::Instant};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The cluster's quotas, as this node enforces them.
 #[derive(Debug, Default)]
@@ -50,6 +54,8 @@ struct State {
     cluster: Usage,
     /// What scripts that this node has led have added beyond the quota.
     reserve_used: u64,
+    /// The last of them, each with its bytes. A script runs again if its round fails, and must not pay twice.
+    charged: VecDeque<(u64, u64)>,
     /// The cluster's bytes before the first of them. The reserve is whole again when the usage falls below that.
     bytes_before_reserve: u64,
     refused_for_memory: u64,
@@ -133,9 +139,17 @@ impl Quotas {
         self.admit(&SmallVec::<[_; 4]>::from_iter(keys), &|_| false)
     }
 
-    /// Admits the changes of a script that has run.
-    pub(crate) fn admit_script(&self, changes: &[Growth<'_>]) -> Result<(), Exceeded> {
-        self.meters.load().iter().rev().try_for_each(|meter| meter.check_script(changes))
+    /// Admits the changes of a script that has run. All its runs have the same `operation`.
+    pub(crate) fn admit_script(
+        &self,
+        operation: Option<u128>,
+        changes: &[Growth<'_>],
+    ) -> Result<(), Exceeded> {
+        // A client may choose the number, and owners refuse its reuse only on the same keys.
+        let script = operation
+            .zip(changes.first())
+            .map(|(id, first)| xxh3_64_with_seed(&id.to_le_bytes(), xxh3_64(first.key.as_bytes())));
+        self.meters.load().iter().rev().try_for_each(|meter| meter.check_script(script, changes))
     }
 
     /// Each quota, and what the whole cluster uses of it.
@@ -209,11 +223,11 @@ impl Meter {
     }
 
     /// Growth that Redis allows without free memory comes out of a reserve, or a script could ignore the quota.
-    fn check_script(&self, changes: &[Growth<'_>]) -> Result<(), Exceeded> {
+    fn check_script(&self, script: Option<u64>, changes: &[Growth<'_>]) -> Result<(), Exceeded> {
         let mut covered = changes.iter().filter(|change| self.covers(change.key.as_bytes()));
         let added = u64::try_from(covered.clone().map(|change| change.bytes).sum::<i64>()).unwrap_or(0);
         self.check_memory(&mut self.state.lock(), |state| {
-            covered.any(|change| change.needs_room) || !state.take_reserve(added)
+            covered.any(|change| change.needs_room) || !state.take_reserve(script, added)
         })
     }
 
@@ -232,14 +246,23 @@ impl Meter {
 }
 
 impl State {
-    /// Takes `bytes` of the reserve, if it has them.
-    fn take_reserve(&mut self, bytes: u64) -> bool {
+    /// Takes `bytes` of the reserve if it has them, less what earlier runs of `script` have taken.
+    fn take_reserve(&mut self, script: Option<u64>, bytes: u64) -> bool {
         if self.reserve_used == 0 {
             self.bytes_before_reserve = self.cluster.bytes;
+            self.charged.clear();
         }
-        let has_room = self.reserve_used + bytes <= limits::QUOTA_RESERVE_BYTES;
-        self.reserve_used += if has_room { bytes } else { 0 };
-        has_room
+        let earlier = self.charged.iter().find(|(other, _)| Some(*other) == script);
+        let due = bytes.saturating_sub(earlier.map_or(0, |(_, bytes)| *bytes));
+        if self.reserve_used + due > limits::QUOTA_RESERVE_BYTES {
+            return false;
+        }
+        self.reserve_used += due;
+        if let Some(script) = script.filter(|_| due > 0) {
+            self.charged.push_front((script, bytes));
+            self.charged.truncate(limits::QUOTA_CHARGED_SCRIPTS);
+        }
+        true
     }
 
     fn refill_reserve(&mut self, quota: Quota) {
@@ -259,14 +282,30 @@ mod tests {
     }
 
     #[test]
+    fn a_script_that_runs_again_pays_once() {
+        let quotas = Quotas::default();
+        quotas.replace(&[("a".into(), Quota::new(1000, 0))].into());
+        quotas.meters.load()[0].state.lock().cluster.bytes = 5000;
+        let admits = |(operation, key, bytes): (u128, &'static str, i64)| {
+            let growth = Growth { key: &Key::new(key).unwrap(), bytes, needs_room: false };
+            quotas.admit_script(Some(operation), &[growth]).is_ok()
+        };
+        assert_eq!(
+            [(1, "a", 100_000), (1, "a", 100_000), (2, "a", 100_000), (1, "a", 110_000)].map(admits),
+            [true; 4]
+        );
+        assert_eq!([(3, "a", 100_000), (1, "ab", 100_000), (1, "a", 200_000)].map(admits), [false; 3]);
+    }
+
+    #[test]
     fn the_reserve_of_scripts_returns_only_when_the_usage_falls() {
         let (mut state, quota) = (State::default(), Quota::new(1000, 0));
         state.cluster.bytes = 5000;
-        assert!(state.take_reserve(limits::QUOTA_RESERVE_BYTES) && state.take_reserve(0));
+        assert!(state.take_reserve(None, limits::QUOTA_RESERVE_BYTES) && state.take_reserve(None, 0));
         for (bytes, has_returned) in [(9000, false), (5000, false), (4999, true)] {
             state.cluster.bytes = bytes;
             state.refill_reserve(quota);
-            assert_eq!(state.take_reserve(1), has_returned, "at {bytes}");
+            assert_eq!(state.take_reserve(None, 1), has_returned, "at {bytes}");
         }
     }
 }

@@ -240,7 +240,7 @@ impl Leader {
             return None;
         }
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
-        let decision = self.run_briefly(call, &mut workspace)?;
+        let decision = self.run_briefly(call, number, &mut workspace)?;
         if has_others && workspace.needs_quorum() && !mutant::active("lock_in_place") {
             return None;
         }
@@ -283,14 +283,19 @@ impl Leader {
 
     /// Runs `call` on a thread that serves clients. `None` if it needs a round.
     #[inline]
-    fn run_briefly<'a>(&'a self, call: &Call, workspace: &mut Workspace<'a>) -> Option<Decision> {
+    fn run_briefly<'a>(
+        &'a self,
+        call: &Call,
+        number: Option<OperationNumber>,
+        workspace: &mut Workspace<'a>,
+    ) -> Option<Decision> {
         workspace.must_be_brief = true;
         workspace.subscribers = Some(&*self.bus);
         workspace.raises_events = !self.bus.events().is_empty();
         workspace.databases = self.replicas.local.cluster.databases();
         let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
         let decision = match Room::new(&self.replicas.local, self.quotas.get()) {
-            Some(mut room) => room.run(call, workspace, run),
+            Some(mut room) => room.run(call, number, workspace, run),
             None => run(workspace),
         };
         (!needs_round(workspace, &decision)).then_some(decision)

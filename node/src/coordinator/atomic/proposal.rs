@@ -240,7 +240,7 @@ impl Draft<'_> {
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
             _ if program.is_read() => Decision::Read(None),
-            Some(room) => room.run(program, &mut workspace, call),
+            Some(room) => room.run(program, Some(*number), &mut workspace, call),
             None => call(&mut workspace),
         });
         if workspace.is_void() || (must_be_brief && workspace.ends_round()) {

@@ -8,7 +8,7 @@ use crate::{
     replica::LocalReplica,
 };
 use shoal_commands::{Cell, Workspace, program::Call};
-use shoal_proto::types::{Decision, Key, NamedKey, Output, Setback};
+use shoal_proto::types::{Decision, Key, NamedKey, OperationNumber, Output, Setback};
 use std::{convert::identity, sync::Arc};
 
 /// About what an entry takes beside its key and value.
@@ -38,6 +38,7 @@ impl Room {
     pub(super) fn run(
         &mut self,
         call: &Call,
+        number: Option<OperationNumber>,
         workspace: &mut Workspace<'_>,
         operation: impl FnOnce(&mut Workspace<'_>) -> Decision,
     ) -> Decision {
@@ -46,7 +47,7 @@ impl Room {
             let decision = operation(workspace);
             self.admit_found_keys(call, workspace)?;
             self.admit_locks(workspace, &before)?;
-            self.admit(workspace, &before).map(|()| decision)
+            self.admit(number, workspace, &before).map(|()| decision)
         });
         admitted.unwrap_or_else(identity)
     }
@@ -84,7 +85,12 @@ impl Room {
         Ok(())
     }
 
-    fn admit(&mut self, workspace: &Workspace<'_>, before: &[i64]) -> Result<(), Decision> {
+    fn admit(
+        &mut self,
+        number: Option<OperationNumber>,
+        workspace: &Workspace<'_>,
+        before: &[i64],
+    ) -> Result<(), Decision> {
         if !self.can_guard(workspace) && workspace.cells().any(|(_, cell)| cell.is_changed) {
             return Err(Decision::Failed { why: Setback::Full, maybe: false });
         }
@@ -121,7 +127,9 @@ impl Room {
             }
         }
         if let Some(quotas) = self.quotas.as_ref().filter(|_| workspace.demand.has_script) {
-            quotas.admit_script(&changes).map_err(|why| Decision::Done(why.into()))?;
+            quotas
+                .admit_script(number.map(|it| it.id), &changes)
+                .map_err(|why| Decision::Done(why.into()))?;
         }
         self.taken = taken;
         Ok(())
