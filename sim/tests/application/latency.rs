@@ -3,7 +3,8 @@
 use futures::future::{join, join_all, try_join3};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use shoal_client::{CallOptions, Client, Consistency, Key, Session, Value};
-use shoal_sim::{SimCluster, Simulation};
+use shoal_proto::types::Output;
+use shoal_sim::{SimCluster, SimRedis, Simulation};
 use std::{cell::Cell, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -86,6 +87,27 @@ fn the_first_edit_of_a_stall_asks_another_witness() {
         }
         assert!(quickest < READ_PATIENCE, "an edit has waited {quickest:?}");
         assert_eq!(client.increment(key, 0, None, &options).await?, 93);
+        Ok(())
+    });
+}
+
+/// Each leader waits for the stalled owner, which may hold the only copy. So the gateway hears from none of them for a while.
+#[test]
+fn edits_of_missing_keys_in_a_full_cache_succeed_whichever_owner_stalls() {
+    const GATEWAY: usize = 3;
+    Simulation::with_nodes(3).gateways(1).full_cache().seeds(1..=4).run(async |cluster| {
+        for stalled in 0..3 {
+            cluster.pause(stalled).await;
+            let increment = async |number: u64| {
+                sleep(Duration::from_millis(100 * number)).await;
+                let (redis, line) = (SimRedis::new(cluster.clone()), format!("INCR {{a}}{stalled}:{number}"));
+                redis.pipeline(GATEWAY, &[line], Duration::from_secs(3)).await
+            };
+            let replies = join_all((0..10).map(increment)).await.concat();
+            assert_eq!(replies, vec![Ok(Output::Integer(1)); 10], "beside node {stalled}");
+            cluster.resume(stalled).await;
+            sleep(Duration::from_secs(5)).await;
+        }
         Ok(())
     });
 }

@@ -647,12 +647,19 @@ impl Driver {
         let asks_all = (view.has_edits_at_one() || batch.sync.is_some())
             && !has_lease()
             && !mutant::leads_without_handover();
+        let mut given_up_at = None;
         if asks_all || self.leader.replicas.local.store.may_have_evicted() {
             let patience = if asks_all { limits::LEADER_LEASE } else { limits::SOLE_COPY_PATIENCE };
             // If every round waited for an owner that has stalled, two leaders would keep outbidding each other.
-            let has_stalled =
-                |it: &&u16| !dead.contains(it) && late.stalled_for(iter::once(**it), now) > patience;
-            dead.extend(Owners::from_iter(slow.iter().filter(has_stalled).copied()));
+            for owner in Owners::from_iter(slow.iter().copied().filter(|it| !dead.contains(it))) {
+                let stalled = late.stalled_for(iter::once(owner), now);
+                if stalled > patience {
+                    dead.push(owner);
+                } else if !stalled.is_zero() {
+                    let left = limits::SOLE_COPY_PATIENCE.saturating_sub(stalled);
+                    given_up_at = given_up_at.max(Some(now - self.began + left));
+                }
+            }
         }
         if asks_all {
             // The coordinators' next reads may ask the owner that usually leads.
@@ -664,6 +671,7 @@ impl Driver {
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
             slow,
+            given_up_at,
             unlikely: self.leader.replicas.local.unlikely_holders(view, batch.vnode),
             is_at_one: waiting.iter().all(|it| it.is_at_one),
             goal,

@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Another owner takes over from a leader that is silent for one part in so many of the request's time.
+/// Another owner takes over from a first leader that is silent for one part in so many of the request's time.
 const ATTEMPT_PART: u32 = 4;
 /// The longest pause between two attempts is two to this power in milliseconds.
 const BACKOFF_STEPS: u32 = 6;
@@ -252,8 +252,13 @@ impl Forwarding<'_> {
     /// Until when it waits for that node.
     fn patience(&self, leader: u16, now: Instant, has_successor: bool) -> Patience {
         let Self { began, deadline, .. } = *self;
-        let until =
-            if has_successor { deadline.min(now + (deadline - began) / ATTEMPT_PART) } else { deadline };
+        let part = (deadline - began) / ATTEMPT_PART;
+        let until = match has_successor {
+            false => deadline,
+            // Two silent leaders are more likely to wait for a third owner than to have failed, and that one would lead next.
+            true if now >= began + part => (now + part).clamp(deadline - part, deadline),
+            true => deadline.min(now + part),
+        };
         Patience { until, leader, deadline }
     }
 

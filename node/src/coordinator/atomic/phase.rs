@@ -24,6 +24,8 @@ pub(super) struct Terms {
     pub(super) dead: Owners,
     /// Those that are slow or late. They are asked last.
     pub(super) slow: Owners,
+    /// Until when a search waits for owners that have stalled already. The time since then counts as waited.
+    pub(super) given_up_at: Option<Duration>,
     /// Those that a full cache leaves without cold keys.
     pub(super) unlikely: Owners,
     /// None of its operations has asked for a quorum.
@@ -45,7 +47,7 @@ pub(super) struct Phase {
     pub(super) lagging: Owners,
     /// Until when it waits for more than a quorum.
     pub(super) courtesy: Duration,
-    /// Until when it waits for an owner that may hold the only copy of a key. The other half of the time is left to go on without it.
+    /// Until when it waits for an owner that may hold the only copy of a key. At least half of the time is left to go on without it.
     pub(super) search: Duration,
     /// When the awaited owners count as silent.
     pub(super) wake: Duration,
@@ -99,13 +101,14 @@ impl Terms {
 impl Phase {
     /// Nobody is asked yet.
     pub(super) fn new(terms: &Terms, now: Duration) -> Self {
+        let halfway = now + terms.deadline.saturating_sub(now) / 2;
         Self {
             unasked: Owners::from_slice(&terms.goal.targets),
             awaited: Owners::new(),
             accepted: Owners::new(),
             lagging: Owners::new(),
             courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
-            search: now + terms.deadline.saturating_sub(now) / 2,
+            search: terms.given_up_at.map_or(halfway, |at| at.min(halfway)),
             wake: terms.wake(now),
             is_silent: false,
             is_hedged: false,

@@ -39,6 +39,7 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         origins: origins.into(),
         dead: Owners::new(),
         slow: Owners::new(),
+        given_up_at: None,
         unlikely: Owners::new(),
         is_at_one: false,
         asks_all: false,
