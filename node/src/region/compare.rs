@@ -29,6 +29,7 @@ use shoal_proto::{
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// How often per settle step a node looks for vnodes to compare.
 const LOOKS: u32 = 4;
@@ -158,13 +159,15 @@ impl Comparison<'_> {
             let Difference { wanted, changes } = difference::between(ours, theirs, last, vnode, window, gap);
             self.import(changes, arrival).await?;
             // New keys without room must not hold up the deletions and pops that would make room for them.
-            let (new, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|it| self.needs_room(it));
+            let (mut new, others): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|it| self.needs_room(it));
             is_complete &= self.fetch(&others, arrival).await.is_some();
-            // The first key goes alone, so that a region without room fetches little in vain.
+            // One key goes alone, so that a region without room fetches little in vain. It is another each time, or a value that
+            // does not fit would hold up smaller ones.
+            let seed = self.regions.replicas.local.now().0;
+            new.sort_by_cached_key(|(hash, _)| xxh3_64_with_seed(&hash.to_le_bytes(), seed));
             let (first, rest) = new.split_at(new.len().min(1));
-            for keys in [first, rest] {
-                is_complete = is_complete && self.fetch(keys, arrival).await.is_some();
-            }
+            is_complete &=
+                self.fetch(first, arrival).await.is_some() && self.fetch(rest, arrival).await.is_some();
             if last == u64::MAX {
                 return is_complete.then_some(());
             }

@@ -226,6 +226,24 @@ async fn a_region_that_was_out_of_memory_fetches_the_keys_that_it_has_refused() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_without_room_in_a_region_holds_up_no_smaller_ones() {
+    let flags = |mib| format!("{SMALL} --max-memory {mib}MiB --eviction-policy noeviction");
+    let mut regions = [256, 16].map(|mib| Region::new(1, &flags(mib)));
+    let cut = link(&mut regions).await;
+    let ([eu, us], small) = (&regions, keys("{a}", 0..50));
+    fill(eu, &keys("ballast", 0..96), 128 << 10).await;
+    compared(&regions).await;
+    cut.send_replace(true);
+    eu.linked(0).await;
+    let push = cmd("RPUSH").arg("{a}list").arg(vec!["x".repeat(10_000); 50]).clone();
+    eu.pipe::<()>(std::iter::repeat_n(push, 14)).await;
+    fill(eu, &small, 500).await;
+    cut.send_replace(false);
+    until("us has the small values", async || held(us, &small).await == small.len()).await;
+    assert_eq!(us.try_ask::<u64>("LLEN {a}list").await.unwrap(), 0, "the list has found room");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_standby_fetches_the_keys_again_that_have_become_popular() {
     let mut regions =
         [256, 16].map(|mib| Region::new(1, &format!("{SMALL} --max-memory {mib}MiB --eviction-policy lru")));
