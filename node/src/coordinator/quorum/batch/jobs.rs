@@ -462,9 +462,11 @@ impl Driver<'_, '_> {
             (Job::Set(..) | Job::Delete, Err(_)) if needs_another_tag(&result, level, options) => {
                 return self.find_tag();
             }
+            // A later write of its connection may be under way, if it has waited only for its leader.
             (Job::Delete, Ok(_))
-                // A later write of its connection may be under way, if it has waited only for its leader.
-if !history.is_repeated && (writing.attempt.leader == 0 || level != Consistency::One) && !history.is_degraded
+                if !history.is_repeated
+                    && (writing.attempt.leader == 0 || level != Consistency::One)
+                    && !history.is_degraded
                     && is_outranked_by_value(&result, level, options) =>
             {
                 sometimes("deletion repeated above a value");
