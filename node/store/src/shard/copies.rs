@@ -201,6 +201,10 @@ impl Shard {
         stays
     }
 
+    pub(super) fn popular_count(&self) -> u64 {
+        self.copies.as_ref().map_or(0, |copies| self.entries.sum(copies.lists.popular).count)
+    }
+
     fn oldest(&self, list: usize) -> Option<(Loc, u64)> {
         self.entries.last(list).map(|at| (at, self.entries.hash(at)))
     }

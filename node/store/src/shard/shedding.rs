@@ -58,12 +58,14 @@ impl Shard {
         self.shed(EVICTIONS, Need::Limit);
     }
 
-    /// Takes a step towards the limit, if it is exceeded: evicts a few values.
+    /// Takes a step towards the limit, if it is exceeded. Returns whether it has evicted values, or got past some that stay.
     pub(super) fn catch_up(&mut self) -> bool {
-        let victims = self.counters.evictions() + self.counters.spills;
-        if self.values().bytes > self.capacity() {
-            self.shed(16, Need::Limit);
+        if self.values().bytes <= self.capacity() {
+            return false;
         }
-        victims != self.counters.evictions() + self.counters.spills
+        let victims = |it: &Self| it.counters.evictions() + it.counters.spills;
+        let (earlier_victims, popular, reprieve) = (victims(self), self.popular_count(), self.reprieve);
+        self.shed(16, Need::Limit);
+        victims(self) > earlier_victims || self.popular_count() > popular || self.reprieve < reprieve
     }
 }

@@ -462,6 +462,20 @@ async fn a_file_is_read_whole_when_its_pages_leave_the_cache() {
 }
 
 #[tokio::test]
+async fn upkeep_returns_to_the_limit_past_the_small_values_that_stay() {
+    let store = on_flash(MemoryPolicy::AllKeys(EvictionPolicy::Lru), MIB, &device(16 * MIB));
+    for number in 0..1_000 {
+        write(&store, &key(&format!("small{number}")), value(1, None, noise(1, 10))).await;
+    }
+    for number in 0..300 {
+        fill(&store, number..number + 1).await;
+        store.keep_up(|| NOW).await;
+        let stats = store.stats();
+        assert!(stats.bytes + stats.overhead_bytes <= stats.max_bytes, "after {number} values: {stats:?}");
+    }
+}
+
+#[tokio::test]
 async fn small_values_stay_in_memory_while_large_ones_can_move_to_flash() {
     for policy in [EvictionPolicy::Lru, EvictionPolicy::default()] {
         let store = on_flash(MemoryPolicy::AllKeys(policy), MIB, &device(16 * MIB));
