@@ -338,6 +338,25 @@ mod tests {
     use shoal_proto::types::Key;
 
     #[tokio::test]
+    async fn a_node_without_a_ring_record_leaves_several_keys_to_the_next_leader() {
+        let (node, reply, now) = (TestNode::new(0, ""), Reply::new(1), Instant::now());
+        let mut program = Program::on(Key::new("a").unwrap(), "RENAME", ["b".into()]);
+        program.keys.push(Key::new("b").unwrap().into());
+        let mut forwarding = Forwarding {
+            coordinator: node.coordinator(),
+            program: Arc::new(program),
+            number: OperationNumber { id: 1, issued: UnixMillis(1), is_repeat: false },
+            is_clients: false,
+            began: now,
+            deadline: now + Duration::from_secs(60),
+            may_outlast: false,
+            is_at_one: false,
+        };
+        forwarding.lead_here(reply.expect(0, forwarding.patience(0, now, false)));
+        assert!(matches!(forwarding.judge(reply.outcome().await, || false), Next::OtherLeader));
+    }
+
+    #[tokio::test]
     async fn an_operation_whose_time_a_pause_has_used_up_gets_it_again() {
         for (number, node) in (1..).zip(&TestNode::cluster(3, 3).await) {
             let clock = Arc::new(ManualClock::default());

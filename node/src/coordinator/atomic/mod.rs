@@ -323,8 +323,10 @@ fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorE
         let (level, required, replicas) = (Consistency::Quorum, record.quorum(), record.table().replicas());
         return Err(CoordinatorError::Unavailable { level, required, available: 1, replicas, maybe: false });
     }
-    match keys.next() {
-        Some(first) if share_slot(view, program) => view.vnode_of(first).ok_or(CoordinatorError::NotReady),
+    // Only the ring record tells which databases have a single slot.
+    match keys.next().map(|first| view.vnode_of(first)) {
+        Some(None) => Err(CoordinatorError::NotReady),
+        Some(Some(vnode)) if share_slot(view, program) => Ok(vnode),
         _ => Err(CoordinatorError::Invalid("an atomic operation takes keys of one hash slot".into())),
     }
 }
