@@ -14,6 +14,8 @@ use std::{net::SocketAddr, time::Duration};
 
 /// The most forgotten starts at its own address that a node is reminded of.
 const FORGOTTEN: usize = 8;
+/// How long a datagram may travel. Without this margin, two processes that have started together each take the other for the younger.
+const TRANSIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Filter {
@@ -159,7 +161,7 @@ impl Filter {
             let me = Entry { heartbeat: self.claim.heartbeat, ..Entry::mention(own.name, self.claim.start) };
             return (me.start != own.start).then_some(me);
         }
-        let is_senior = arrival.sender.age > now;
+        let is_senior = arrival.sender.age.saturating_add(TRANSIT) > now;
         let first_hand = FirstHand { source: arrival.origin.source, is_senior };
         let is_refused = self.roster.hear(own, Some(first_hand), now) == Heard::Refused;
         self.roster.entry(own.name).filter(|_| is_refused)

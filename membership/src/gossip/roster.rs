@@ -39,7 +39,7 @@ struct Known {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FirstHand {
     pub(super) source: SocketAddr,
-    /// It ran before this process did.
+    /// It may have run before this process did.
     pub(super) is_senior: bool,
 }
 

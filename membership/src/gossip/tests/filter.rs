@@ -127,6 +127,17 @@ fn a_later_start_counts_at_once_at_the_same_address_and_elsewhere_after_a_silenc
 }
 
 #[test]
+fn an_original_counts_again_after_its_copy_has_died_unless_this_node_can_tell_it_to_end() {
+    for (younger_by, counts) in [(Duration::from_millis(5), 1), (5 * SECOND, 2)] {
+        let mut node = Node::member();
+        node.hears(JUNIOR, &[entry("a", 2, 3, 1)]);
+        node.now += 10 * SECOND;
+        node.hears(node.now - younger_by, &[entry("a", 1, 2, 10)]);
+        assert_eq!(node.counts("a"), Some(counts), "younger by {younger_by:?}");
+    }
+}
+
+#[test]
 fn a_copy_that_advertises_the_address_of_its_original_does_not_count() {
     let mut node = Node::member();
     node.hears(SENIOR, &[entry("a", 1, 2, 10)]);
