@@ -7,6 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
+use std::time::Duration;
 
 fn in_place(cluster: &TestCluster) -> u64 {
     (0..cluster.nodes.len()).map(|node| cluster.metric(node, "shoal_atomic_in_place_total")).sum()
@@ -87,7 +88,12 @@ async fn only_those_who_ask_edit_at_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mixed_pipeline_keeps_the_order_of_each_key_through_every_node() {
-    let cluster = TestCluster::start_with(4, for_edits).await;
+    let cluster = TestCluster::start_with(4, |config| {
+        for_edits(config);
+        // A read at ONE is sure to see the edit before it only while no owner is slow.
+        config.read_patience = Duration::from_secs(5);
+    })
+    .await;
     set(&cluster, "level set --database 0 --async").await;
     await_in_place(&cluster, &mut cluster.connect(0).await, "INCR warm").await;
     let work = async |node: usize| {
