@@ -67,9 +67,35 @@ impl FakeCluster {
         self.nodes.iter().for_each(|node| node.feel(mood));
     }
 
-    /// A client that was given the address of node `i` alone.
+    /// A client that was given the address of node `i` alone, and has a stream to each owner that runs.
     pub(crate) async fn connect_to(&self, i: usize, config: ClientConfig) -> Client {
-        Client::connect(std::slice::from_ref(&self.nodes[i].address), config).await.unwrap()
+        let client = Client::connect(std::slice::from_ref(&self.nodes[i].address), config).await.unwrap();
+        self.open_streams(&client, &self.nodes[i]).await;
+        client
+    }
+
+    /// Has the `contact` call one owner after the other the only living one, so that the client dials it for a status. Tests count
+    /// the calls of each node, and a call that waited for a dial on a busy machine would move on to the next.
+    async fn open_streams(&self, client: &Client, contact: &FakeNode) {
+        let told = contact.told().unwrap();
+        let follow = async |told: kv::TopologyResponse| {
+            let digest = told.digest;
+            contact.tell(told);
+            eventually("the client follows", || client.topology().current.unwrap().digest == digest).await;
+        };
+        for owner in told.owners.iter().map(|owner| &told.nodes[*owner as usize].grpc_address) {
+            let is_member = |node: &FakeNode| node.told().unwrap().cluster_id == told.cluster_id;
+            if !self.nodes.iter().any(|node| node.address == *owner && !node.is_stopped() && is_member(node))
+            {
+                continue;
+            }
+            let mut alone = told.clone();
+            alone.nodes.iter_mut().for_each(|other| other.live = other.grpc_address == *owner);
+            alone.digest = client.topology().current.unwrap().digest + 1;
+            follow(alone).await;
+            assert_eq!(client.status().await.unwrap().node_id.as_str(), owner);
+        }
+        follow(told).await;
     }
 
     pub(crate) async fn connect(&self) -> Client {

@@ -127,6 +127,14 @@ impl FakeNode {
         self.told.send_replace(Some(told));
     }
 
+    pub(crate) fn told(&self) -> Option<kv::TopologyResponse> {
+        self.told.borrow().clone()
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.down.is_cancelled()
+    }
+
     /// Starts the node again after [`FakeNode::stop`], as it was.
     pub(crate) async fn restart(&self) {
         Self { down: CancellationToken::new(), ..self.clone() }.serve().await;

@@ -16,6 +16,8 @@ async fn a_write_whose_node_dies_is_repeated_elsewhere_as_the_same_write() {
     let client = cluster.connect().await;
     let ttl = Some(Duration::from_secs(60));
     client.set(k("a"), v("1"), ttl, &DEFAULTS).await.unwrap();
+    // It dials the first node again.
+    client.status().await.unwrap();
     client.delete(k("a"), &DEFAULTS).await.unwrap();
     assert_eq!(cluster.calls(), [2, 2, 0]);
     let (lost, repeated) = (cluster.tags(0), cluster.tags(1));

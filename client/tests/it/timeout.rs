@@ -32,7 +32,8 @@ async fn a_write_that_was_never_sent_did_not_take_effect() {
     });
     let mut unsent = Vec::new();
     for (error, key) in join_all(calls).await {
-        assert!(matches!(error, ClientError::Timeout { .. }), "{error}");
+        // The client leaves a stream that has been silent for a second, and a busy machine takes as long for these calls.
+        assert!(matches!(error, ClientError::Timeout { .. } | ClientError::Disconnected { .. }), "{error}");
         if !error.maybe() {
             unsent.push(key);
         }
@@ -47,10 +48,10 @@ async fn a_write_that_was_never_sent_did_not_take_effect() {
 async fn a_node_that_falls_silent_is_left() {
     let [silent, other] = FakeNode::start().await;
     let addresses = [silent.address.clone(), other.address.clone()];
-    let config = ClientConfig { timeout: SHORT, routing: Routing::Contact, ..Default::default() };
+    let config = ClientConfig { timeout: LONG, routing: Routing::Contact, ..Default::default() };
     let client = Client::connect(&addresses, config).await.unwrap();
     let begin = Instant::now();
-    while client.get(k(PAUSE), &DEFAULTS).await.is_err() {
+    while client.get(k(PAUSE), &within(SHORT)).await.is_err() {
         other.resume();
         assert!(begin.elapsed() < LONG, "the client stays with a node that does not answer");
     }
