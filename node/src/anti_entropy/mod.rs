@@ -28,7 +28,7 @@
 //! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next pass.
 //! - **Mend.** Owners list hashes and versions (`List`). The driver fetches what an owner lacks (`Fetch`) and writes it there
 //!   unchanged. If all that knew a version have evicted it, or the owner has no room or has evicted its extra copy, it sends the eviction record (`Ghosts`). A
-//!   spared key without room ends the pass instead, unless a quorum holds it and no owner is away.
+//!   spared key without room ends the pass instead, unless a quorum holds it and no owner is away. The owner then fetches it later.
 //! - **Settle.** An owner that has adopted a newer generation since it confirmed does not settle.
 //!
 //! Released names call a pass a round: the message [`Round`], the limits `ROUND_*` that it uses, and the metrics `shoal_rounds_*`.

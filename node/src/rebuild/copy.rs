@@ -10,7 +10,7 @@
 use super::{
     Rebuild,
     awaited::Awaited,
-    change_of,
+    change_of, declined,
     source::{Source, Sources},
 };
 use crate::{
@@ -39,6 +39,8 @@ pub(super) enum Base {
     Whole,
     /// The same, by which it has voted all along. So no quorum depends on what it copies now.
     Voting,
+    /// A copy that votes, and lacks only the spared keys that it has [`declined`].
+    Declined,
 }
 
 /// What is to be copied of a vnode.
@@ -112,13 +114,13 @@ impl Copying<'_> {
         let confirmed = local.store.watermarks(vnode).confirmed;
         match base {
             Base::Nothing => base = self.take_all(source).await?,
-            Base::WithGaps => self.take_missing(source, None).await?,
+            Base::WithGaps | Base::Declined => self.take_missing(source, None).await?,
             _ if mutant::active("copy_only_the_first") => {}
             Base::Whole | Base::Voting => self.take_missing(source, confirmed).await?,
         }
         (self.done.refused == 0).then_some(())?;
         // This node may have helped to decide or to overtake the last transaction.
-        if base != Base::Voting && local.acceptor().promised(vnode).is_some() {
+        if !matches!(base, Base::Voting | Base::Declined) && local.acceptor().promised(vnode).is_some() {
             let told = self.sources.transaction(source, vnode).await?.into();
             local.acceptor().inherit_transaction(vnode, Some(&told));
         }
@@ -173,6 +175,13 @@ impl Copying<'_> {
             window.count(listed.len() * LISTED_BYTES);
             // A value is kept even if another owner has evicted it.
             let (wants_evicted, now) = (base == Base::WithGaps || local.store.can_fill_up(), local.now());
+            if base == Base::Declined {
+                // Newer versions are still on their way, and a copy of an edit would put its receipts in doubt.
+                let sealed = local.store.watermarks(vnode).sealed;
+                listed.retain(|it| {
+                    !it.ghost && Some(it.version.stamp()) <= sealed && local.store.spares_version(&it.version)
+                });
+            }
             listed.retain(|it| local.store.lacks(vnode, it, wants_evicted && !it.ghost, now));
             drop(admitted);
             let (evicted, held): (Vec<_>, Vec<_>) = listed.into_iter().partition(|it| it.ghost);
@@ -188,6 +197,7 @@ impl Copying<'_> {
     async fn fetch(&mut self, source: &Source, mut wanted: &[Listed]) -> Option<()> {
         let Shared { window, replicas, .. } = self.rebuild;
         while !wanted.is_empty() {
+            (self.done.base != Base::Declined || declined::has_room(&replicas.local)).then_some(())?;
             sometimes("copy fetched what it lacked");
             let _admitted = window.admit(&replicas.peers, &source.node).await;
             let (entries, answered) = self.sources.fetch(source, self.done.vnode, wanted).await?;

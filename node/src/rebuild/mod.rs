@@ -1,6 +1,7 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
 //! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
-//! `returned` those that were away, and `resumed` checks a snapshot. `awaited` keeps room, `stalled` waits for it, and `journal` logs.
+//! `returned` those that were away, `declined` those that had no room, and `resumed` checks a snapshot. `awaited` keeps room,
+//! `stalled` waits for it, and `journal` logs.
 //!
 //! Before the node accepts a write, it takes over the co-owners' `sealed` and `settled`. It takes over `confirmed` only from
 //! co-owners that it copies: an owner that was not asked may settle, under the old generation, what all had confirmed.
@@ -18,6 +19,7 @@ mod awaited;
 mod catch_up;
 mod copy;
 mod decide;
+mod declined;
 mod journal;
 mod resumed;
 mod returned;
@@ -100,6 +102,8 @@ pub struct Rebuild {
     covered: BTreeSet<Vnode>,
     catch_up: CatchUp,
     returned: Returned,
+    /// When the last attempt at [`declined`] keys ended.
+    declined_tried: Instant,
     resumed: Resumed,
     awaited: Awaited,
     stalled: Stalled,
@@ -128,6 +132,7 @@ impl Rebuild {
             covered: BTreeSet::new(),
             catch_up: CatchUp::default(),
             returned: Returned::new(),
+            declined_tried: Instant::now(),
             resumed: Resumed::default(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
@@ -174,6 +179,7 @@ impl Rebuild {
                 tokio::select! {
                     biased;
                     changed = views.changed() => if changed.is_err() { return },
+                    () = self.await_declined() => Box::pin(self.fetch_declined(&view)).await,
                     () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
                 (self.window, self.warmed) = (PageWindow::new().into(), BTreeSet::new());

@@ -568,15 +568,25 @@ impl LocalReplica {
             }
             PutOutcome::Full { .. } => {
                 self.vnodes.losses.note_refused(now);
+                self.note_declined(vnode, entry, cause);
                 return Err(Refusal::Full);
             }
             PutOutcome::TooLarge { bytes, limit } => {
+                self.note_declined(vnode, entry, cause);
                 return Err(Refusal::Invalid(format!(
                     "entry of {bytes} bytes does not fit this node's shards of {limit} bytes"
                 )));
             }
         };
         Ok(answer)
+    }
+
+    /// Notes that `entry` has had no room. Anti-entropy brings any other write again, but may settle one of its own without this owner.
+    #[cold]
+    fn note_declined(&self, vnode: Vnode, entry: &Entry, cause: Cause) {
+        if cause == Cause::Round && self.store.spares(entry) {
+            self.vnodes.declined.note(vnode);
+        }
     }
 
     /// A hint whose time is `sealed`, under a new change tag so that anti-entropy still spreads it. The owners may have gone on without

@@ -22,6 +22,7 @@
 mod absentees;
 mod activity;
 mod batch;
+mod declined;
 mod dispatch;
 mod doubts;
 mod flush;

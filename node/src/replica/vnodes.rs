@@ -1,6 +1,9 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{doubts::Doubts, lag::Lag, misses::Misses, paxos::Lanes, popular::Popularity, room::Standing};
+use super::{
+    declined::Declined, doubts::Doubts, lag::Lag, misses::Misses, paxos::Lanes, popular::Popularity,
+    room::Standing,
+};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -30,6 +33,7 @@ pub struct VnodeStates {
     pub(crate) standing: Mutex<Standing>,
     pub(crate) popularity: Popularity,
     pub(crate) doubts: Doubts,
+    pub(crate) declined: Declined,
     pub(super) lanes: Lanes,
     pub(crate) lag: Lag,
     pub(crate) misses: Misses,
@@ -62,6 +66,7 @@ impl VnodeStates {
             orphaned: Mutex::default(),
             standing: Mutex::default(),
             doubts: Doubts::default(),
+            declined: Declined::default(),
             popularity: Popularity::new(),
         }
     }

@@ -88,6 +88,9 @@ struct Appendix {
     /// Packed splices. Such pages follow one with references, and fill those in order.
     #[prost(bytes = "bytes", tag = "101")]
     chunk: Bytes,
+    /// The owner has yet to fetch spared keys that it had no room for.
+    #[prost(bool, tag = "104")]
+    has_declined: bool,
 }
 
 /// The fields by which the thread that reads the file tells whether another one can take a page.
@@ -124,6 +127,7 @@ pub(crate) struct Resumed {
     head: SnapshotHead,
     vnodes: Vec<(Vnode, RebuildState)>,
     transactions: BTreeMap<Vnode, Promise>,
+    declined: Vec<Vnode>,
     pub(crate) doubts: Vec<Doubt>,
     /// How many entries there were.
     pub(crate) entries: u64,
@@ -183,7 +187,8 @@ fn save_vnode(
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
     let mut transaction = Promise::from(replica.acceptor().save_transaction(vnode));
     let long = take_out(copied_values(&mut transaction), |value| value.long().is_some());
-    let appendix = Appendix { transaction: Some(transaction.into()), ..Appendix::default() };
+    let has_declined = replica.vnodes.declined.contains(vnode);
+    let appendix = Appendix { transaction: Some(transaction.into()), has_declined, ..Appendix::default() };
     write(SnapshotPage { state: Some(state), ..empty_page(vnode) }, &[appendix.encode_to_vec()], long)?;
     let mut after = None;
     loop {
@@ -237,7 +242,7 @@ fn write_chunks(out: &mut impl Write, page: &Encoded) -> io::Result<()> {
         let mut gaps = VecDeque::from(collection.gaps_in(&Collection::new(collection.value_type())).0);
         while !gaps.is_empty() {
             let chunk = packed(&collection.chunk(&mut gaps, limits::CHUNK_BYTES as usize));
-            let appendix = Appendix { transaction: None, chunk };
+            let appendix = Appendix { chunk, ..Appendix::default() };
             write(
                 out,
                 &[wire::Page::from(empty_page(page.vnode)).encode_to_vec(), appendix.encode_to_vec()]
@@ -296,6 +301,7 @@ pub(crate) fn load(
         head,
         vnodes: Vec::new(),
         transactions: BTreeMap::new(),
+        declined: Vec::new(),
         doubts: doubts::load(&first)?,
         entries: 0,
         evicted: 0,
@@ -379,7 +385,9 @@ impl Resumed {
             }
             let (mut page, mut rest) = (decode_page(&bytes)?, pages.by_ref().map(|it| Ok(it?.1)));
             if let Some(state) = page.state.take() {
-                if let Some(transaction) = Appendix::decode(&*bytes)?.transaction {
+                let Appendix { transaction, has_declined, .. } = Appendix::decode(&*bytes)?;
+                self.declined.extend(has_declined.then_some(page.vnode));
+                if let Some(transaction) = transaction {
                     let mut transaction = transaction.try_into()?;
                     read_chunks(&mut rest, copied_values(&mut transaction))?;
                     self.transactions.insert(page.vnode, transaction);
@@ -396,6 +404,7 @@ impl Resumed {
     /// Has the node stand where it stood, which is behind the others.
     pub(crate) fn restore(&self, vnodes: &VnodeStates, clock: &HybridClock) {
         vnodes.fall_behind();
+        self.declined.iter().for_each(|vnode| vnodes.declined.note(*vnode));
         self.head.latest.into_iter().for_each(|latest| clock.observe(latest));
         for (vnode, state) in &self.vnodes {
             match &state.founding {

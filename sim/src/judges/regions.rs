@@ -211,13 +211,7 @@ impl Promises {
         let all_keep = !self.is_purged && !evicts.contains(&true);
         let must_hold =
             |region| kept.is_some_and(|it| all_keep || (it.region == region && keeps_own(region)));
-        // A minority of owners that had no room goes on without the value.
-        let lacks = |region: usize| {
-            let owners = || copies.iter().filter(|(other, _)| *other == region);
-            let excused = if evicts[region] { owners().count().saturating_sub(1) / 2 } else { 0 };
-            owners().filter(|(_, copy)| copy.is_none()).count() > excused
-        };
-        if let Some(region) = (0..self.regions).find(|region| must_hold(*region) && lacks(*region)) {
+        if let Some((region, _)) = copies.iter().find(|(region, copy)| copy.is_none() && must_hold(*region)) {
             self.blame(
                 least,
                 "only its own evictions cost a region values",

@@ -39,7 +39,8 @@ impl RepairSource<'_> {
         // between the two would be told less than this owner has agreed to.
         let _agreeing = self.lanes.agreeing(vnode);
         // While it catches up, a page may be on its way whose entries a settled tombstone would have kept out.
-        if self.take_part(stamp, vnode).is_err() || self.vnodes.is_behind() {
+        let awaits_pages = self.vnodes.is_behind() || self.vnodes.declined.is_fetched(vnode);
+        if self.take_part(stamp, vnode).is_err() || awaits_pages {
             return refused;
         }
         match action {

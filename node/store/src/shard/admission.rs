@@ -13,7 +13,7 @@
 //!
 //! A full owner answers `Full` and stores nothing. No hint is kept for it, as that would take memory elsewhere. The write fails
 //! with `OUT_OF_MEMORY` if its level needs that owner. Otherwise read repair brings the value, unless anti-entropy has counted it
-//! as evicted there.
+//! as evicted there. The node fetches a spared value itself once it has room.
 
 use super::*;
 use crate::limits::{FINISHING_BYTES, STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};

@@ -131,13 +131,13 @@ async fn an_owner_that_restarts_knows_up_to_where_the_others_have_agreed() {
     eventually("and goes on with them", async || settled(&cluster, 1) > before).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_without_room_keeps_nobody_from_agreeing() {
+/// A cluster that has settled 400 keys, of which node 2 has had no room for some.
+async fn settled_beside_a_small_owner() -> TestCluster {
     let mut cluster = TestCluster::prepare(3, |config| {
         often(config);
         config.eviction_policy = EvictionPolicy::NoEviction;
     });
-    cluster.nodes[2].config.max_memory = 4 << 20;
+    (cluster.nodes[2].config.max_memory, cluster.nodes[2].snapshot) = (4 << 20, Some(Arc::default()));
     for i in 0..3 {
         cluster.start_node(i).await;
     }
@@ -166,6 +166,41 @@ async fn an_owner_without_room_keeps_nobody_from_agreeing() {
     let held = cluster.held(2).len();
     let declined: u64 = (0..3).map(|i| cluster.metric(i, "shoal_rounds_declined_entries_total")).sum();
     assert!(declined >= 400 - held as u64 && held < 400, "{declined} declined, {held} held");
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_fetches_the_keys_that_it_had_no_room_for_when_its_limit_rises() {
+    let cluster = settled_beside_a_small_owner().await;
+    cluster.node(2).live().set(&[("max_memory", "64MiB")]).unwrap();
+    eventually("it holds all keys", async || cluster.held(2).len() == 400).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_fetches_the_keys_that_it_had_no_room_for_after_a_restart_with_its_snapshot() {
+    let mut cluster = settled_beside_a_small_owner().await;
+    cluster.stop_node(2).await;
+    cluster.nodes[2].config.max_memory = 64 << 20;
+    cluster.start_node(2).await;
+    eventually("it holds all keys", async || cluster.held(2).len() == 400).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_fetches_the_keys_that_it_had_no_room_for_when_others_are_deleted() {
+    let cluster = settled_beside_a_small_owner().await;
+    let (mut client, held) = (cluster.connect(0).await, cluster.held(2));
+    let lacked = Vec::from_iter(cluster.held(0).into_keys().filter(|key| !held.contains_key(key)));
+    let (kept, deleted) = lacked.split_at(50);
+    for key in deleted.iter().chain(held.keys()) {
+        let delete = at(Consistency::Quorum, "DEL").arg(key).to_owned();
+        eventually("the key is deleted", async || delete.exec_async(&mut client).await.is_ok()).await;
+    }
+    eventually("it holds the other keys, and no deleted one", async || cluster.held(2).keys().eq(kept)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_without_room_keeps_nobody_from_agreeing() {
+    let cluster = settled_beside_a_small_owner().await;
     // Two of three hold them: a quorum finds every one.
     let mut client = cluster.connect(2).await;
     for n in 0..400 {

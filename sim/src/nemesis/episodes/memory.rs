@@ -1,7 +1,12 @@
 //! Episodes that are dangerous where memory is short.
 
 use super::{Outage, Stage};
-use crate::{cluster::Order, judges::elements::Call, plan::pick, workload::sessions::Work};
+use crate::{
+    cluster::{Order, until},
+    judges::elements::Call,
+    plan::pick,
+    workload::sessions::Work,
+};
 use rand::{RngExt as _, seq::SliceRandom as _};
 use shoal_membership::hooks::{self, Quirk};
 use std::time::Duration;
@@ -39,6 +44,19 @@ impl Stage<'_> {
     pub(super) async fn too_little_memory(&mut self) {
         self.work([Work::Store(80)]).await;
         self.restart(&[0], Outage::Killed, 50).await;
+    }
+
+    /// One owner has no room for spared keys that are settled, and then gets more memory.
+    pub(super) async fn room_again(&mut self) {
+        self.restart(&[1, 2], Outage::Stopped, 300).await;
+        self.work([Work::Store(170)]).await;
+        self.world.await_settled_writes().await;
+        self.world.add_memory(vec![0]);
+        let entries = |node| self.world.cluster.node(node).map(|it| it.local().store.stats().entries);
+        if !until(self.world.patience(), || entries(0) == entries(1)).await {
+            self.world
+                .object("convergence", format!("node 0 holds {:?} of {:?} keys", entries(0), entries(1)));
+        }
     }
 
     /// A member leaves while memory overflows, perhaps after an owner has lagged, and another may crash.

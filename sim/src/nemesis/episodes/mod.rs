@@ -100,9 +100,9 @@ impl Stage<'_> {
             Episode::RegionTrouble => self.region_trouble().await,
             Episode::DownToOneCopy => self.down_to_one_copy().await,
             Episode::TooLittleMemory => self.too_little_memory().await,
+            Episode::RoomAgain => self.room_again().await,
             Episode::DeathOfTheReader => self.death_of_the_reader().await,
             Episode::DeathAfterPop => self.death_after_pop().await,
-
             Episode::DeadPair | Episode::SplitPair => self.lose_pair(episode == Episode::SplitPair).await,
             Episode::Growth => self.grow_to(100).await,
             Episode::LateRefetch => self.refetch_across_calls(0, 10_500, None).await,
