@@ -86,6 +86,8 @@ pub(super) struct Driver {
     flights: Vec<Option<Box<Flight>>>,
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
+    /// The last [void](Round::is_void) round of each vnode that an owner may hold.
+    void: BTreeMap<Vnode, Tag>,
     unpublished: Unpublished,
     ended: Vec<(Operations, Result<Decided, Decisions>)>,
     answered: Vec<Batch>,
@@ -112,6 +114,7 @@ impl Driver {
             open: VecDeque::new(),
             flights: Vec::new(),
             failed: BTreeMap::new(),
+            void: BTreeMap::new(),
             unpublished: Unpublished::default(),
             ended: Vec::new(),
             answered: Vec::new(),
@@ -365,6 +368,9 @@ impl Driver {
         self.conclude(&round, false);
         if failure.maybe {
             self.unpublished.keep(round.terms.vnode, round.take_effects());
+            if round.is_void() {
+                self.void.insert(round.terms.vnode, round.terms.ballot.tag);
+            }
         }
         let failures = round.failures(failure, operations.count);
         tracing::debug!(ballot = ?round.terms.ballot.tag, ?failures, "round failed");
@@ -541,6 +547,7 @@ impl Driver {
             owners: terms.goal.targets.len(),
             may_have_evicted: false,
             must_hold: None,
+            void: None,
         };
         Ok((Round::new(terms, prepare, evidence, Vec::new(), now), deadline, None))
     }
@@ -577,6 +584,7 @@ impl Driver {
             may_have_evicted: local.store.may_have_evicted()
                 || (local.cluster_evicts() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
+            void: self.void.get(&vnode).copied(),
         };
 
         let witnesses = terms.witnesses();

@@ -34,6 +34,8 @@ pub(super) struct Evidence {
     pub(super) may_have_evicted: bool,
     /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
     pub(super) must_hold: Option<u16>,
+    /// The leader's last [void](super::round::Round::is_void) round. Its operations take effect only if a later round builds on it.
+    pub(super) void: Option<Tag>,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -227,8 +229,10 @@ impl Evidence {
             // That may have filled the promises. Its operation ends in this round, and leaves room in the next.
             return Some(Decision::Failed { why: Setback::Interrupted, maybe: true });
         }
-        let has_none =
-            |owner| self.promise(owner).is_some_and(|it| it.votes) && receipts_of(owner).next().is_none();
+        let has_none = |owner| {
+            self.promise(owner).is_some_and(|it| it.votes)
+                && receipts_of(owner).all(|(ballot, _)| Some(*ballot) == self.void)
+        };
         if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon)
             && !self.is_ruled_out(program, number, has_none)
         {

@@ -43,6 +43,8 @@ pub(super) struct Phase {
     pub(super) unasked: Owners,
     pub(super) awaited: Owners,
     pub(super) accepted: Owners,
+    /// Those that have refused an Accept, or to which it could not be sent.
+    pub(super) missed: Owners,
     /// They lack the base of a patch.
     pub(super) lagging: Owners,
     /// Until when it waits for more than a quorum.
@@ -106,6 +108,7 @@ impl Phase {
             unasked: Owners::from_slice(&terms.goal.targets),
             awaited: Owners::new(),
             accepted: Owners::new(),
+            missed: Owners::new(),
             lagging: Owners::new(),
             courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
             search: terms.given_up_at.map_or(halfway, |at| at.min(halfway)),

@@ -179,6 +179,14 @@ impl Round {
         self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
     }
 
+    /// Whether it has failed, and no quorum can ever have its receipts. Only its leader knows that of owners that are away.
+    pub(super) fn is_void(&self) -> bool {
+        let Self { terms, phase, .. } = self;
+        // A guess reaches a dead owner only after its leader has accepted.
+        let is_passed_over = |owner| self.is_abandoned() && terms.dead.contains(&owner);
+        !self.is_transaction() && !terms.goal.is_met(|it| !phase.missed.contains(&it) && !is_passed_over(it))
+    }
+
     /// What its `failure` means for each of `count` operations. One that it has not run is not in doubt, and can be numbered anew.
     pub(super) fn failures(&self, Failure { why, maybe }: Failure, count: usize) -> Decisions {
         let has_run =
@@ -263,6 +271,13 @@ impl Round {
                 self.has_edited |= !matches!(outcome, Ok(RoundAnswer::Refused(Refusal::Outbid(_))));
             }
             _ => {}
+        }
+        let has_missed = match &outcome {
+            Ok(RoundAnswer::Refused(refusal)) => *refusal != Refusal::LacksBase,
+            outcome => matches!(outcome, Err(ReplicaError::Unreachable | ReplicaError::Overloaded)),
+        };
+        if has_missed && matches!(self.stage, Stage::Accept(_)) {
+            phase.missed.push(owner);
         }
         match (outcome, &mut self.stage) {
             (Ok(RoundAnswer::Promise(promise)), Stage::Prepare(_, evidence))

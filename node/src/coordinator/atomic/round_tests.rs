@@ -88,6 +88,7 @@ impl Play {
             owners: 3,
             may_have_evicted: false,
             must_hold: None,
+            void: None,
         };
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }
@@ -328,5 +329,26 @@ fn no_operation_runs_while_a_transaction_may_be_unfinished() {
         let mut play = Play::among(3, after_transaction(own), deletion);
         play.steps();
         assert_eq!(play.hear(B, Ok(RoundAnswer::Promise(other))), steps, "{own:?}");
+    }
+}
+
+#[test]
+fn a_failed_round_is_void_only_if_a_quorum_cannot_have_accepted_it() {
+    const FENCED: RoundResult = Ok(RoundAnswer::Refused(Refusal::Behind { epoch: 1, phase: 3 }));
+    for (lost, is_void) in [(ReplicaError::Unreachable, true), (ReplicaError::Disconnected, false)] {
+        let mut play = Play::two_phases();
+        play.steps();
+        play.hear(B, Ok(RoundAnswer::Promise(promise())));
+        play.hear(C, Err(lost));
+        assert_eq!((play.hear(B, FENCED), play.0.is_void()), ("Interrupted, maybe: true".into(), is_void));
+    }
+    // The other witness may hold a guess, unless it is dead.
+    for (dead, is_void) in [(&[C][..], true), (&[], false)] {
+        let mut play = Play::guess(&[]);
+        play.0.terms.dead = dead.into();
+        play.steps();
+        play.0.hear(B, ACCEPTED, play.1);
+        assert!(matches!(play.0.next(play.1), Some(Step::Send(A, _))));
+        assert_eq!((play.hear(A, FENCED), play.0.is_void()), ("Interrupted, maybe: true".into(), is_void));
     }
 }

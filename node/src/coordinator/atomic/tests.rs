@@ -101,6 +101,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
         owners: 3,
         may_have_evicted: false,
         must_hold: None,
+        void: None,
     }
 }
 
@@ -255,6 +256,16 @@ fn a_repeated_read_needs_no_edit_and_no_receipt() {
         let made = round(&[forgetful.clone(), forgetful.clone()], &[repeat(operation(1, command(line)))]);
         assert!(matches!(made.decisions[..], [Decision::Done(_)]), "{line}");
         assert_eq!((made.edits, made.receipts), (vec![], vec![]), "{line}");
+    }
+}
+
+#[test]
+fn an_operation_of_a_void_round_runs_again_unless_the_round_builds_on_it() {
+    let (its, flushed) = (with_receipt(holding(&edit(20, 60, "7")), &["a"]), with_receipt(empty(), &["a"]));
+    for (witness, void, decision) in [(&flushed, 60, count(1)), (&flushed, 70, UNKNOWN), (&its, 60, count(7))]
+    {
+        let evidence = Evidence { void: Some(tag(void)), ..evidence(&[empty(), witness.clone()]) };
+        assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions.to_vec(), [decision]);
     }
 }
 
