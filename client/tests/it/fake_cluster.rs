@@ -74,8 +74,8 @@ impl FakeCluster {
         client
     }
 
-    /// Has the `contact` call one owner after the other the only living one, so that the client dials it for a status. Tests count
-    /// the calls of each node, and a call that waited for a dial on a busy machine would move on to the next.
+    /// Makes the client dial each owner: the `contact` names it as the only living node, and the client asks it for its status.
+    /// Tests count the calls of each node, and on a busy machine a call that waits for a dial moves on to the next.
     async fn open_streams(&self, client: &Client, contact: &FakeNode) {
         let told = contact.told().unwrap();
         let follow = async |told: kv::TopologyResponse| {

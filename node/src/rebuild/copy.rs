@@ -67,6 +67,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     window: Arc<PageWindow>,
     awaited: Awaited,
+    room: declined::Room,
 }
 
 /// A job at work. Each step is `None` if it did not come to its end.
@@ -88,8 +89,8 @@ impl Rebuild {
     /// Runs a job that was planned during this `change` of members.
     pub(super) fn copy(&self, job: Job, change: u64) -> impl Future<Output = Copied> + use<> {
         let (replicas, metrics) = (self.replicas.clone(), self.metrics.clone());
-        Shared { replicas, metrics, window: self.window.clone(), awaited: self.awaited.clone() }
-            .copy(job, change)
+        let (window, awaited, room) = (self.window.clone(), self.awaited.clone(), self.declined.room.clone());
+        Shared { replicas, metrics, window, awaited, room }.copy(job, change)
     }
 }
 
@@ -178,9 +179,7 @@ impl Copying<'_> {
             if base == Base::Declined {
                 // Newer versions are still on their way, and a copy of an edit would put its receipts in doubt.
                 let sealed = local.store.watermarks(vnode).sealed;
-                listed.retain(|it| {
-                    !it.ghost && Some(it.version.stamp()) <= sealed && local.store.spares_version(&it.version)
-                });
+                listed.retain(|it| !it.ghost && !it.version.dead && Some(it.version.stamp()) <= sealed);
             }
             listed.retain(|it| local.store.lacks(vnode, it, wants_evicted && !it.ghost, now));
             drop(admitted);
@@ -195,15 +194,18 @@ impl Copying<'_> {
     }
 
     async fn fetch(&mut self, source: &Source, mut wanted: &[Listed]) -> Option<()> {
-        let Shared { window, replicas, .. } = self.rebuild;
-        while !wanted.is_empty() {
-            (self.done.base != Base::Declined || declined::has_room(&replicas.local)).then_some(())?;
+        let Shared { window, replicas, room, .. } = self.rebuild;
+        let room = Some(room).filter(|_| self.done.base == Base::Declined);
+        while !wanted.is_empty() && room.is_none_or(|room| !room.is_used_up()) {
             sometimes("copy fetched what it lacked");
             let _admitted = window.admit(&replicas.peers, &source.node).await;
-            let (entries, answered) = self.sources.fetch(source, self.done.vnode, wanted).await?;
+            let (mut entries, answered) = self.sources.fetch(source, self.done.vnode, wanted).await?;
             let (asked, later) = wanted.split_at_checked(answered).filter(|(asked, _)| !asked.is_empty())?;
+            if let Some(room) = room {
+                self.done.refused += room.admit(&replicas.local, &mut entries);
+            }
             self.store(&entries, &[]).await?;
-            if entries.len() < asked.len() {
+            if entries.len() < asked.len() && room.is_none() {
                 // The source has evicted the others since it listed them. Older values must not outlive them.
                 let sent = BTreeSet::from_iter(entries.iter().map(|(key, _)| replicas.local.store.hash(key)));
                 let evicted = Vec::from_iter(asked.iter().copied().filter(|it| !sent.contains(&it.hash)));
@@ -211,7 +213,7 @@ impl Copying<'_> {
             }
             wanted = later;
         }
-        Some(())
+        wanted.is_empty().then_some(())
     }
 
     async fn store(&mut self, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {

@@ -3,52 +3,108 @@
 //! A quorum holds them, so the node stays ready meanwhile. It takes no part in the passes of a vnode while pages of that vnode are on
 //! their way: a pass could drop a tombstone that outranks one of their entries.
 
-use super::{Base, CoOwner, Job, Rebuild, Source, co_owners};
+use super::{Base, CoOwner, Job, Rebuild, Source, co_owners, stalled};
 use crate::{
-    mutant,
+    limits, mutant,
     replica::{LocalReplica, Trust},
 };
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Tag, Vnode};
-use std::{collections::BTreeMap, time::Duration};
+use shoal_proto::types::{Entry, Key, Tag, Vnode};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 use tokio::time::{Instant, sleep_until};
 
-/// The time between two attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+/// One part in so many of the limit stays free for clients. Otherwise no deletion would end their `OOM` errors until all keys fit.
+const FREE_PART: u64 = 10;
 
-/// Whether the store is within its limit. The reserve beyond that is for clients that drain it.
-pub(super) fn has_room(local: &LocalReplica) -> bool {
-    let stats = local.store.stats();
-    stats.bytes <= stats.max_bytes
+/// The attempts of one node.
+pub(super) struct Attempts {
+    next: Instant,
+    pub(super) room: Room,
+    /// So much room has been too little for the keys that are left.
+    too_little: u64,
+}
+
+/// The bytes that the jobs of one attempt may still store.
+#[derive(Clone, Default)]
+pub(super) struct Room(Arc<AtomicU64>);
+
+impl Attempts {
+    pub(super) fn new() -> Self {
+        Self { next: Instant::now(), room: Room::default(), too_little: 0 }
+    }
+
+    /// Returns when it is time for the next one.
+    pub(super) async fn due(&self, local: &LocalReplica) {
+        local.vnodes.declined.any().await;
+        sleep_until(self.next).await;
+    }
+
+    /// Measures the room. Returns whether it is worth an attempt.
+    fn has_room(&mut self, local: &LocalReplica) -> bool {
+        let footprint = local.store.footprint();
+        let room = (footprint.limit - footprint.limit / FREE_PART).saturating_sub(footprint.bytes());
+        self.room.0.store(room, Relaxed);
+        self.too_little = self.too_little.min(room);
+        room > self.too_little && !self.room.is_used_up()
+    }
+}
+
+impl Room {
+    pub(super) fn is_used_up(&self) -> bool {
+        self.0.load(Relaxed) < limits::STEP_PAGE_BYTES.into()
+    }
+
+    /// Keeps the spared `entries` that fit. Returns the bytes of those that do not.
+    pub(super) fn admit(&self, local: &LocalReplica, entries: &mut Vec<(Key, Entry)>) -> u64 {
+        let mut refused = 0;
+        entries.retain(|(_, entry)| local.store.spares(entry));
+        entries.retain(|(key, entry)| {
+            let bytes = local.charge(key, entry);
+            let fits = self.0.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(bytes)).is_ok();
+            refused += if fits { 0 } else { bytes };
+            fits
+        });
+        refused
+    }
 }
 
 impl Rebuild {
-    /// Returns when it is time for the next attempt.
-    pub(super) async fn await_declined(&self) {
-        self.replicas.local.vnodes.declined.any().await;
-        sleep_until(self.declined_tried + PAUSE).await;
-    }
-
     /// Asks every co-owner once, and copies from those that are ready for as long as one step lasts.
     pub(super) async fn fetch_declined(&mut self, view: &ClusterView) {
-        let (local, asked, held) = (self.replicas.local.clone(), Instant::now(), view.held_vnodes());
-        let mut vnodes = local.vnodes.declined.waiting(|vnode| held.contains(vnode));
+        let (local, began, held) = (self.replicas.local.clone(), Instant::now(), view.held_vnodes());
+        self.declined.next = began + stalled::PAUSE;
+        let mut vnodes = local.vnodes.declined.waiting(|vnode| held.binary_search(vnode).is_ok());
         vnodes.retain(|vnode| local.vnodes.trust(*vnode) == Trust::Ready && !view.is_changing(*vnode));
-        if !vnodes.is_empty() && has_room(&local) && !mutant::active("forget_declined_keys") {
-            let answers = self.ask_all(view, &vnodes).await;
-            let job = |vnode: Vnode| {
-                let settled = local.store.watermarks(vnode).settled;
-                let sources = sources(&co_owners(view, vnode, &answers, None), settled)?;
-                local.vnodes.declined.begin_fetch(vnode);
-                Some(Job { vnode, base: Base::Declined, sources })
-            };
-            let jobs = Vec::from_iter(vnodes.into_iter().filter_map(job));
-            let needed = BTreeMap::from_iter(jobs.iter().map(|job| (job.vnode, job.sources.len())));
-            let mut copied = self.copy_some(view, jobs, asked.elapsed()).await;
-            copied.retain(|it| it.complete.len() == needed[&it.vnode]);
-            local.vnodes.declined.end_fetches(&Vec::from_iter(copied.iter().map(|it| it.vnode)));
+        if vnodes.is_empty() || !self.declined.has_room(&local) || mutant::active("forget_declined_keys") {
+            return;
         }
-        self.declined_tried = Instant::now();
+        let answers = self.ask_all(view, &vnodes).await;
+        let job = |vnode: &Vnode| {
+            let settled = local.store.watermarks(*vnode).settled;
+            let sources = sources(&co_owners(view, *vnode, &answers, None), settled)?;
+            local.vnodes.declined.begin_fetch(*vnode);
+            Some(Job { vnode: *vnode, base: Base::Declined, sources })
+        };
+        let jobs = Vec::from_iter(vnodes.iter().filter_map(job));
+        let needed = BTreeMap::from_iter(jobs.iter().map(|job| (job.vnode, job.sources.len())));
+        let copied = self.copy_some(view, jobs, began.elapsed()).await;
+        let complete = copied.iter().filter(|it| it.complete.len() == needed[&it.vnode]);
+        let complete = Vec::from_iter(complete.map(|it| it.vnode));
+        local.vnodes.declined.end_fetches(&complete);
+        let refused = copied.iter().filter(|it| it.refused > 0).count();
+        self.declined.next = Instant::now() + stalled::PAUSE;
+        if refused > 0 {
+            self.declined.next += began.elapsed() * stalled::PAUSES_PER_ATTEMPT;
+        }
+        if refused > 0 && refused + complete.len() == vnodes.len() {
+            self.declined.too_little = self.declined.room.0.load(Relaxed);
+        }
     }
 }
 

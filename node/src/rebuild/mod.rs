@@ -102,8 +102,7 @@ pub struct Rebuild {
     covered: BTreeSet<Vnode>,
     catch_up: CatchUp,
     returned: Returned,
-    /// When the last attempt at [`declined`] keys ended.
-    declined_tried: Instant,
+    declined: declined::Attempts,
     resumed: Resumed,
     awaited: Awaited,
     stalled: Stalled,
@@ -132,7 +131,7 @@ impl Rebuild {
             covered: BTreeSet::new(),
             catch_up: CatchUp::default(),
             returned: Returned::new(),
-            declined_tried: Instant::now(),
+            declined: declined::Attempts::new(),
             resumed: Resumed::default(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
@@ -179,7 +178,7 @@ impl Rebuild {
                 tokio::select! {
                     biased;
                     changed = views.changed() => if changed.is_err() { return },
-                    () = self.await_declined() => Box::pin(self.fetch_declined(&view)).await,
+                    () = self.declined.due(&self.replicas.local) => Box::pin(self.fetch_declined(&view)).await,
                     () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
                 (self.window, self.warmed) = (PageWindow::new().into(), BTreeSet::new());

@@ -11,9 +11,9 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// Keys that this node lacks may be deleted without making room here. So it tries again after this pause at least...
-const PAUSE: Duration = Duration::from_secs(2);
+pub(super) const PAUSE: Duration = Duration::from_secs(2);
 /// ...and after so many times the length of its last attempt, which has loaded the sources.
-const PAUSES_PER_ATTEMPT: u32 = 10;
+pub(super) const PAUSES_PER_ATTEMPT: u32 = 10;
 
 /// The bytes that had no room, by vnode.
 pub(super) type Refused = BTreeMap<Vnode, u64>;

@@ -4,7 +4,7 @@
 //! the cluster has acknowledged is judged by the store as a whole.
 
 use crate::{COOLED_AT_ONCE, Holders, PutOutcome, Store, body::Body, shard::Due, weight};
-use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Value, Version, Vnode};
+use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Value, Vnode};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The bytes of a store that no eviction frees.
@@ -34,12 +34,6 @@ impl Store {
     #[must_use]
     pub fn spares(&self, entry: &Entry) -> bool {
         entry.value().is_some() && self.layout.policy.spared().includes(entry)
-    }
-
-    /// Whether the policy would never evict a value of this version. A hash whose fields all expire has an expiry here.
-    #[must_use]
-    pub fn spares_version(&self, version: &Version) -> bool {
-        !version.dead && self.layout.policy.spared().includes_by(|| version.expires_at.is_some())
     }
 
     /// What no eviction frees, each shard's at its own moment.

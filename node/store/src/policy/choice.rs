@@ -56,14 +56,9 @@ impl Spared {
     /// As in Redis, the expiries of its fields do not make a hash volatile.
     #[inline]
     pub(crate) fn includes(self, entry: &Entry) -> bool {
-        self.includes_by(|| entry.key_expiry().is_some())
-    }
-
-    #[inline]
-    pub(crate) fn includes_by(self, expires: impl FnOnce() -> bool) -> bool {
         match self {
             Self::None => false,
-            Self::WithoutExpiry => !expires(),
+            Self::WithoutExpiry => entry.key_expiry().is_none(),
             Self::All => true,
         }
     }

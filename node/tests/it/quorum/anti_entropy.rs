@@ -3,7 +3,7 @@
 use crate::support::cluster::{TestCluster, at, eventually};
 use shoal_node::{config::NodeConfig, replica::LocalReplica, store::EvictionPolicy};
 use shoal_proto::types::{
-    Cause, Consistency, Entry, Key, Refusal, ReplicaAnswer, ReplicaOp, Tag, Value, WriterId,
+    Cause, Consistency, Entry, Key, Refusal, ReplicaAnswer, ReplicaOp, Tag, Value, Vnode, WriterId,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -196,6 +196,20 @@ async fn an_owner_fetches_the_keys_that_it_had_no_room_for_when_others_are_delet
         eventually("the key is deleted", async || delete.exec_async(&mut client).await.is_ok()).await;
     }
     eventually("it holds the other keys, and no deleted one", async || cluster.held(2).keys().eq(kept)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_that_fetches_a_part_of_the_keys_that_it_had_no_room_for_leaves_room_for_clients() {
+    let (mut cluster, limit) = (settled_beside_a_small_owner().await, 7 << 20);
+    cluster.stop_node(2).await;
+    cluster.nodes[2].config.max_memory = limit;
+    cluster.start_node(2).await;
+    let local = cluster.node(2).local();
+    eventually("it fills up", async || local.store.footprint().bytes() > limit * 85 / 100).await;
+    let now = Some(next_tag(&local));
+    eventually("a further pass ends", async || local.store.watermarks(Vnode(0)).settled >= now).await;
+    let stats = local.store.stats();
+    assert!(stats.bytes < limit && cluster.held(2).len() < 400, "{stats:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
