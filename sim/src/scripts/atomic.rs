@@ -90,8 +90,7 @@ pub(super) const SCRIPTS: &[Script] = &[
     }),
     // A and B each hold an edit alone. A hint brings the older one to C, which has promised the newer one.
     script("hint-of-an-outbid-edit", &["hint_undecided_edits"]).on(with_hints).moves(|| {
-        let cut = vec![Move::Apply(|owners| Step::Cut { from: owners[B], to: owners[C] })];
-        let mend = vec![Move::Apply(|owners| Step::Mend { from: owners[B], to: owners[C] })];
+        let (cut, mend) = (cut::<B, C>(), mend::<B, C>());
         let both = [begin(A, COUNT), begin(B, Add(2, None)), ms(250), cut, answered(), answered()].concat();
         let apart = losing(&[B], ALL, losing(&[C], ACCEPTS, both));
         let hinted = [apart, ms(900), losing(&[B], ALL, call(A, Read))].concat();
@@ -198,6 +197,13 @@ pub(super) const SCRIPTS: &[Script] = &[
         let abandoned = losing(&[A], DECISIONS, only_b_witnesses([begin(B, COUNT), ms(50)].concat()));
         vec![abandoned, losing(&[B], ALL, call(A, Add(2, None))), losing(&[A], ALL, answered())]
     }),
+    // B and C accept a guess and build on it, which A does not hear. Then A repeats the operation with B.
+    script("repeat-of-a-decided-guess", &["void_every_failed_round"]).timeout(2_000).moves(|| {
+        let (cut, mend) =
+            ([cut::<B, A>(), cut::<C, A>()].concat(), [mend::<B, A>(), mend::<C, A>()].concat());
+        let unheard = losing(&[B, C], VERDICTS, [cut, begin(A, COUNT), ms(200)].concat());
+        vec![unheard, call(B, Add(2, None)), losing(&[C], PREPARES, [mend, ms(100)].concat()), answered()]
+    }),
     // A push and a pop share a guess that only B accepts. A repeats the pop with C, and finds nothing. Then B repeats the push.
     script("repeat-beside-an-abandoned-guess", &["forget_abandoned_guess"]).timeout(2_000).moves(|| {
         let list = |command| Typed(Collection { kind: Kind::List, width: 8 }, command);
@@ -273,6 +279,14 @@ fn add(member: u64) -> Vec<Move> {
 
 fn slow<const OWNER: usize, const MILLIS: u64>() -> Vec<Move> {
     vec![Move::Apply(|owners| Step::slow(owners[OWNER], MILLIS))]
+}
+
+fn cut<const FROM: usize, const TO: usize>() -> Vec<Move> {
+    vec![Move::Apply(|owners| Step::Cut { from: owners[FROM], to: owners[TO] })]
+}
+
+fn mend<const FROM: usize, const TO: usize>() -> Vec<Move> {
+    vec![Move::Apply(|owners| Step::Mend { from: owners[FROM], to: owners[TO] })]
 }
 
 /// An owner restarts empty.

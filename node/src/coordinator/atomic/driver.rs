@@ -62,6 +62,8 @@ const TURN: Duration = Duration::from_millis(4);
 
 /// Guesses that further ones may still join. Each new guess is compared with all of them.
 const OPEN_GUESSES: usize = 16;
+/// Void rounds that it remembers for each vnode. Flushes may interrupt an operation several times in a row.
+const VOID_ROUNDS: usize = 4;
 
 /// The rounds in flight, and the buffers of a turn.
 pub(super) struct Driver {
@@ -86,8 +88,8 @@ pub(super) struct Driver {
     flights: Vec<Option<Box<Flight>>>,
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
-    /// The last [void](Round::is_void) round of each vnode that an owner may hold.
-    void: BTreeMap<Vnode, Tag>,
+    /// The last [void](Round::is_void) rounds of each vnode that an owner may hold, the newest first.
+    void: BTreeMap<Vnode, Vec<Tag>>,
     unpublished: Unpublished,
     ended: Vec<(Operations, Result<Decided, Decisions>)>,
     answered: Vec<Batch>,
@@ -369,7 +371,9 @@ impl Driver {
         if failure.maybe {
             self.unpublished.keep(round.terms.vnode, round.take_effects());
             if round.is_void() {
-                self.void.insert(round.terms.vnode, round.terms.ballot.tag);
+                let void = self.void.entry(round.terms.vnode).or_default();
+                void.truncate(VOID_ROUNDS - 1);
+                void.insert(0, round.terms.ballot.tag);
             }
         }
         let failures = round.failures(failure, operations.count);
@@ -547,7 +551,7 @@ impl Driver {
             owners: terms.goal.targets.len(),
             may_have_evicted: false,
             must_hold: None,
-            void: None,
+            void: Vec::new(),
         };
         Ok((Round::new(terms, prepare, evidence, Vec::new(), now), deadline, None))
     }
@@ -573,6 +577,7 @@ impl Driver {
         let mut prepare = Prepare { vnode, ballot, keys: unknown, operations: ids, issued };
         let repeats: Vec<_> = operations.clone().filter(|it| it.number.is_repeat).cloned().collect();
         let (has_regions, owners) = (regions.get().is_some(), terms.goal.targets.len());
+        let void = self.void.get(&vnode).filter(|_| !repeats.is_empty()).cloned().unwrap_or_default();
         let evidence = |goal, own, writers| Evidence {
             ballot,
             keys,
@@ -584,7 +589,7 @@ impl Driver {
             may_have_evicted: local.store.may_have_evicted()
                 || (local.cluster_evicts() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
-            void: self.void.get(&vnode).copied(),
+            void,
         };
 
         let witnesses = terms.witnesses();

@@ -34,8 +34,8 @@ pub(super) struct Evidence {
     pub(super) may_have_evicted: bool,
     /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
     pub(super) must_hold: Option<u16>,
-    /// The leader's last [void](super::round::Round::is_void) round. Its operations take effect only if a later round builds on it.
-    pub(super) void: Option<Tag>,
+    /// The leader's last [void](super::round::Round::is_void) rounds. Their operations take effect only if a later round builds on them.
+    pub(super) void: Vec<Tag>,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -192,7 +192,8 @@ impl Evidence {
 
     /// The answer to an operation that must not run; `None` if no earlier attempt at it has taken effect.
     ///
-    /// An operation takes effect only with a round whose receipts a quorum has accepted.
+    /// An operation takes effect only with a round whose receipts a quorum has accepted. Each round is ruled out by itself: two
+    /// owners with receipts of two rounds are no quorum.
     pub(super) fn fate(&self, program: &Program, number: OperationNumber) -> Option<Decision> {
         let has_traces = self.promises.iter().any(|(_, it)| it.horizon.is_some() || !it.receipts.is_empty());
         if !has_traces || program::is_read_only(program) {
@@ -201,7 +202,7 @@ impl Evidence {
         let is_its = |(_, receipt): &&(Tag, Arc<Receipt>)| receipt.operation == number.id;
         let receipts_of =
             |owner| self.promise(owner).into_iter().flat_map(|promise| &promise.receipts).filter(is_its);
-        let (mut is_known, mut is_in_effect) = (false, false);
+        let mut is_in_effect = false;
         for (ballot, receipt) in self.receipts().filter(is_its) {
             if receipt.fingerprint != program.fingerprint() {
                 return Some(Decision::Failed { why: Setback::Reused, maybe: false });
@@ -222,42 +223,45 @@ impl Evidence {
             if let Some(output) = receipt.output.as_ref().filter(|_| is_decided || is_built_on) {
                 return Some(Decision::Done(output.clone()));
             }
-            is_known = true;
             is_in_effect |= is_decided || receipt.keys.iter().any(is_base);
         }
         if is_in_effect && self.has_large_output_beside(number) {
             // That may have filled the promises. Its operation ends in this round, and leaves room in the next.
             return Some(Decision::Failed { why: Setback::Interrupted, maybe: true });
         }
-        let has_none = |owner| {
-            self.promise(owner).is_some_and(|it| it.votes)
-                && receipts_of(owner).all(|(ballot, _)| Some(*ballot) == self.void)
-        };
-        if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon)
-            && !self.is_ruled_out(program, number, has_none)
-        {
-            return Some(Decision::TooOld(horizon));
+        let ballots = self.receipts().filter(is_its).map(|(ballot, _)| *ballot);
+        let mut undecided = ballots.filter(|ballot| !self.void.contains(ballot));
+        let lacks = |owner, ballot| receipts_of(owner).all(|(other, _)| *other != ballot);
+        let votes = |owner| self.promise(owner).is_some_and(|it| it.votes);
+        if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon) {
+            // The horizon of one owner does not matter if a quorum would still have every receipt of the operation.
+            let is_sure =
+                |owner| self.promise(owner).is_some_and(|it| it.votes && precedes(it.horizon, number.issued));
+            let is_ruled_out = self.goal.is_met(is_sure)
+                && undecided.clone().all(|ballot| self.goal.is_met(|it| is_sure(it) && lacks(it, ballot)))
+                && self.hold_newer_bases(program, number, is_sure);
+            if !is_ruled_out {
+                return Some(Decision::TooOld(horizon));
+            }
         }
-        (is_in_effect || (is_known && !self.goal.is_first_met(has_none))).then_some(UNKNOWN)
+        let is_ruled_out =
+            undecided.all(|ballot| self.goal.is_first_met(|it| votes(it) && lacks(it, ballot)));
+        (is_in_effect || !is_ruled_out).then_some(UNKNOWN)
     }
 
-    /// Whether the owners that would have a receipt of the operation, and have none, are a quorum and hold all its newer bases.
-    /// The horizon of another owner does not matter then.
-    fn is_ruled_out(
+    /// Whether the owners that `count` hold all bases of `program` that may be edits of the operation.
+    fn hold_newer_bases(
         &self,
         program: &Program,
         number: OperationNumber,
-        has_none: impl Fn(u16) -> bool,
+        count: impl Fn(u16) -> bool,
     ) -> bool {
-        let is_older = |ballot| precedes(ballot, number.issued);
-        let is_sure = |owner| has_none(owner) && self.promise(owner).is_some_and(|it| is_older(it.horizon));
-        let is_vouched = |place: usize| {
+        program.keys.iter().map(|named| self.place(&named.key)).all(|place| {
             let holds =
                 |it: &Promise| it.copies[place].as_ref().map(|copy| copy.version) == self.newest(place);
-            is_older(self.base_ballot(place))
-                || self.promises.iter().any(|(owner, it)| is_sure(*owner) && holds(it))
-        };
-        self.goal.is_met(is_sure) && program.keys.iter().all(|named| is_vouched(self.place(&named.key)))
+            precedes(self.base_ballot(place), number.issued)
+                || self.promises.iter().any(|(owner, it)| count(*owner) && holds(it))
+        })
     }
 
     /// Whether another leader or an abandoned guess may have run the operation. A silent owner may then hold an edit of it, which
@@ -325,7 +329,7 @@ impl Evidence {
     }
 
     /// The receipts of all promises.
-    pub(super) fn receipts(&self) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
+    pub(super) fn receipts(&self) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> + Clone {
         self.promises.iter().flat_map(|(_, promise)| &promise.receipts)
     }
 

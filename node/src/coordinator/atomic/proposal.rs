@@ -208,7 +208,7 @@ impl Draft<'_> {
         }
         let fate = self.evidence.fate(program, *number);
         if number.is_repeat && matches!(fate, Some(UNKNOWN | Decision::TooOld(_))) {
-            tracing::debug!(?number, horizons = ?Vec::from_iter(self.evidence.promises.iter().map(|(owner, it)| (owner, it.votes, it.horizon))), "repeat in doubt");
+            tracing::debug!(?number, horizons = ?Vec::from_iter(self.evidence.promises.iter().map(|(owner, it)| (owner, it.votes, it.horizon))), receipts = ?Vec::from_iter(self.evidence.receipts().map(|(ballot, _)| ballot)), "repeat in doubt");
         }
         let is_recalled = matches!(fate, Some(Decision::Done(_))) && self.evidence.has_led_alone(*number);
         // The receipt of a repeat stops the attempts that are still on their way.

@@ -184,7 +184,8 @@ impl Round {
         let Self { terms, phase, .. } = self;
         // A guess reaches a dead owner only after its leader has accepted.
         let is_passed_over = |owner| self.is_abandoned() && terms.dead.contains(&owner);
-        !self.is_transaction() && !terms.goal.is_met(|it| !phase.missed.contains(&it) && !is_passed_over(it))
+        let may_be_decided = terms.goal.is_met(|it| !phase.missed.contains(&it) && !is_passed_over(it));
+        !self.is_transaction() && (!may_be_decided || mutant::active("void_every_failed_round"))
     }
 
     /// What its `failure` means for each of `count` operations. One that it has not run is not in doubt, and can be numbered anew.

@@ -88,7 +88,7 @@ impl Play {
             owners: 3,
             may_have_evicted: false,
             must_hold: None,
-            void: None,
+            void: Vec::new(),
         };
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }

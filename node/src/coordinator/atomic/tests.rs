@@ -101,7 +101,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
         owners: 3,
         may_have_evicted: false,
         must_hold: None,
-        void: None,
+        void: Vec::new(),
     }
 }
 
@@ -264,8 +264,27 @@ fn an_operation_of_a_void_round_runs_again_unless_the_round_builds_on_it() {
     let (its, flushed) = (with_receipt(holding(&edit(20, 60, "7")), &["a"]), with_receipt(empty(), &["a"]));
     for (witness, void, decision) in [(&flushed, 60, count(1)), (&flushed, 70, UNKNOWN), (&its, 60, count(7))]
     {
-        let evidence = Evidence { void: Some(tag(void)), ..evidence(&[empty(), witness.clone()]) };
+        let evidence = Evidence { void: vec![tag(void)], ..evidence(&[empty(), witness.clone()]) };
         assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions.to_vec(), [decision]);
+    }
+}
+
+#[test]
+fn receipts_of_two_rounds_at_two_owners_are_no_quorum() {
+    let first = with_receipt(empty(), &["a"]);
+    let second = Promise { receipts: vec![(tag(70), first.receipts[0].1.clone())], ..empty() };
+    let restarted = Promise { horizon: Some(tag(70)), ..empty() };
+    for (third, void, decision) in [
+        (Some(empty()), vec![], count(1)),
+        (Some(restarted.clone()), vec![], Decision::TooOld(UnixMillis(70))),
+        (Some(restarted), vec![tag(70), tag(60)], count(1)),
+        (None, vec![tag(70)], UNKNOWN),
+        (None, vec![tag(70), tag(60)], count(1)),
+    ] {
+        let promises = Vec::from_iter([second.clone(), first.clone()].into_iter().chain(third));
+        let evidence = Evidence { void, ..evidence(&promises) };
+        let made = propose(&evidence, &[repeat(add(1))], calm(), |_| None);
+        assert_eq!(made.decisions.to_vec(), [decision], "{evidence:?}");
     }
 }
 

@@ -154,9 +154,23 @@ impl World {
         }
         // An operation is issued before the ballots of all its attempts.
         let is_too_old = (its.trailing_zeros() as Ballot) < horizon(run) && self.rule.has(Sentence::Horizon);
-        let without =
-            run.who(|owner| owner.ready && owner.receipts.iter().all(|receipts| receipts & its == 0));
-        if !is_too_old && self.owners(run.epoch).is_heard(without) { Fate::NotDone } else { Fate::Unknown }
+        let is_ruled_out = |round: usize| {
+            let without = run.who(|owner| owner.ready && owner.receipts[round + 1] & its == 0);
+            let is_own = self.scenario.attempts[round].leader == self.scenario.attempts[attempt].leader;
+            self.owners(run.epoch).is_heard(without) || (is_own && state.runs[round].is_void)
+        };
+        let is_open = !(0..self.scenario.attempts.len()).all(is_ruled_out);
+        if is_too_old || is_open { Fate::Unknown } else { Fate::NotDone }
+    }
+
+    /// A round fails, and its leader knows that no quorum will accept it. That matters only if it leads a repeat.
+    pub(super) fn void(&self, state: &mut State, attempt: usize) -> Option<()> {
+        let (leader, run) = (self.scenario.attempts[attempt].leader, &mut state.runs[attempt]);
+        let is_own_repeat = |other: usize| other > attempt && self.scenario.attempts[other].leader == leader;
+        require(self.attempts_like(attempt).any(is_own_repeat) && run.has_second_phase())?;
+        require(run.phase != Phase::Spreads && !self.is_quorum(attempt, run.epoch, run.acknowledged))?;
+        run.is_void = true;
+        Some(())
     }
 
     /// A plain write reaches an owner, in time or late.
@@ -195,6 +209,7 @@ impl World {
     pub(super) fn store(&self, state: &mut State, attempt: usize, node: usize) -> Option<()> {
         let run = state.runs[attempt];
         require(run.edit.is_none_or(|edit| !state.is_confirmed(edit)))?;
+        require(!run.is_void || !self.is_quorum(attempt, run.epoch, run.acknowledged | only(node)))?;
         let owner = self.admit(state, node, run.epoch)?;
         self.promise(owner, attempt as Ballot + 1, run.floor)?;
         run.edit.into_iter().for_each(|edit| owner.keep(edit));

@@ -29,7 +29,7 @@ pub enum Sentence {
     InheritPromises,
     /// While owners change, both phases take a quorum of the old owners and one of the new.
     BothQuorums,
-    /// An operation runs only if a quorum has no receipt of it.
+    /// An operation runs only if no quorum can have its receipts from any one round.
     Receipts,
     /// A receipt answers a repeat only if a quorum has accepted it, or if the round builds on its edit.
     DecidedReceipts,

@@ -142,6 +142,21 @@ pub(super) const REPEAT_AT_ONE_LEADER: Scenario = Scenario {
     ..CALM
 };
 
+/// A leader repeats rounds that it knows to be void. They stand apart because the length of [`ALL`] is public.
+#[cfg(test)]
+pub(super) const VOID: [Scenario; 2] = [
+    Scenario {
+        name: "a leader repeats its own round twice",
+        attempts: &[at(0, Add), again(0, 0, Add), again(0, 0, Add)],
+        ..CALM
+    },
+    Scenario {
+        name: "a leader repeats its own round after another edit",
+        attempts: &[at(0, Add), at(1, Add), again(0, 0, Add)],
+        ..CALM
+    },
+];
+
 /// Scenarios that are small enough to explore.
 pub const ALL: [Scenario; 20] = [
     LOCK_AND_WRITE,

@@ -113,6 +113,8 @@ pub struct Run {
     pub horizon: Ballot,
     /// The owners that have acknowledged this phase.
     pub acknowledged: Nodes,
+    /// Its leader knows that no quorum will accept it.
+    pub(super) is_void: bool,
     /// Its answer once the phases are over; `None` says that the operation may have happened.
     pub found: Option<Value>,
 }

@@ -31,7 +31,7 @@ pub enum Step {
     Accept(usize, usize),
     /// Its edit reaches an owner as a hint.
     Hint(usize, usize),
-    /// Its answer reaches the client.
+    /// Its answer reaches the client, or its leader learns that no quorum will accept it.
     Answer(usize),
     /// Anti-entropy copies from one owner to another.
     Copy(usize, usize),
@@ -152,7 +152,7 @@ impl Model for World {
             Step::Spread(attempt, node) => self.spread(next, attempt, node),
             Step::Accept(attempt, node) => self.accept(next, attempt, node),
             Step::Hint(attempt, node) => self.hint(next, attempt, node),
-            Step::Answer(attempt) => self.answer(next, attempt),
+            Step::Answer(attempt) => self.void(next, attempt).or_else(|| self.answer(next, attempt)),
             Step::Copy(from, to) => self.copy(next, from, to),
             Step::Confirm => self.confirm(next),
             Step::Settle(node) => Self::settle(next, node),

@@ -10,7 +10,7 @@ use crate::{
 
 #[test]
 fn every_operation_happens_once_at_one_moment() {
-    for scenario in scenario::ALL {
+    for scenario in scenario::ALL.into_iter().chain(scenario::VOID) {
         let world = World { rule: Rule::default(), scenario };
         assert_kept(&format!("atomic: {}", scenario.name), &world);
     }
