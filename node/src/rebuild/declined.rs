@@ -118,3 +118,38 @@ fn sources(others: &[CoOwner], settled: Option<Tag>) -> Option<Vec<Source>> {
     }));
     (2 * sources.len() >= others.len()).then_some(sources)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::node_id;
+    use shoal_proto::types::{RebuildState, WriterId};
+
+    #[test]
+    fn sources_are_a_majority_with_this_node_and_have_had_its_dropped_tombstones() {
+        let tag = |ticks| Tag::from_ticks(ticks, WriterId::member(1).unwrap());
+        let (current, behind, rebuilding) = (Some((true, 50)), Some((true, 49)), Some((false, 50)));
+        for (answers, expected) in [
+            (vec![current, current], Some(vec![0, 1])),
+            (vec![behind, current], Some(vec![1])),
+            (vec![behind, rebuilding], None),
+            (vec![None, None], None),
+            (vec![current, None, None, rebuilding], None),
+            (vec![current, None, current, behind], Some(vec![0, 2])),
+        ] {
+            let state = |(ready, at)| RebuildState { ready, confirmed: tag(at), ..Default::default() };
+            let others = Vec::from_iter(answers.iter().enumerate().map(|(place, answer)| CoOwner {
+                node: node_id(place),
+                answer: answer.map(|it| (1, state(it))),
+                pulled: false,
+            }));
+            let found =
+                sources(&others, tag(50)).map(|all| Vec::from_iter(all.into_iter().map(|it| it.node)));
+            assert_eq!(
+                found,
+                expected.map(|all| Vec::from_iter(all.into_iter().map(node_id))),
+                "{answers:?}"
+            );
+        }
+    }
+}
