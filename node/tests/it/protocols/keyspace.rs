@@ -5,12 +5,15 @@ use redis::{AsyncCommands as _, RedisResult, aio::MultiplexedConnection};
 use shoal_proto::types::Consistency;
 use std::collections::BTreeSet;
 
+/// The timeout of a request includes its wait behind the others of its pipeline, so these are short.
 async fn fill(client: &mut MultiplexedConnection, keys: impl Iterator<Item = String>) {
-    let mut pipe = redis::pipe();
-    for key in keys {
-        pipe.cmd("CL").arg("ALL").arg("SET").arg(&key).arg(&key).ignore();
+    for keys in Vec::from_iter(keys).chunks(20) {
+        let mut pipe = redis::pipe();
+        for key in keys {
+            pipe.cmd("CL").arg("ALL").arg("SET").arg(key).arg(key).ignore();
+        }
+        let _: () = pipe.query_async(client).await.unwrap();
     }
-    let _: () = pipe.query_async(client).await.unwrap();
 }
 
 async fn flush(client: &mut MultiplexedConnection) -> RedisResult<String> {
