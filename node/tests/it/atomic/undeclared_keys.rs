@@ -34,7 +34,8 @@ async fn a_queue_whose_keys_depend_on_its_data_hands_out_each_job_once() {
             let (client, mut taken) = (&mut cluster.connect(worker % owners).await, Vec::new());
             check(client, "SELECT 2", "OK").await;
             for turn in 0..10 {
-                ask(client, &eval(ADD, &format!("1 {{q}}:wait {}", 10 * worker + turn))).await;
+                let id = ask(client, &eval(ADD, &format!("1 {{q}}:wait {}", 10 * worker + turn))).await;
+                assert!(id.parse::<usize>().is_ok(), "{owners} owners: {id}");
                 let data = ask(client, &eval(TAKE, "1 {q}:wait")).await;
                 taken.push(data.parse::<usize>().expect(&data));
             }
