@@ -158,7 +158,7 @@ impl Dump {
         tokio::select! {
             biased;
             never = progress.show() => match never {},
-            written = Box::pin(self.write(&mut sink, audience, &progress)) => written.context("cannot write to standard output")?,
+            written = Box::pin(self.write(&mut sink, audience, &progress)) => written.context("the output is incomplete")?,
         }
         progress
             .finish_with("wrote", self.cluster.target.json, |report| Ok(writeln!(io::stderr(), "{report}")?))
@@ -185,7 +185,7 @@ impl Dump {
             complete.persist(&path)?;
             Ok(File::open(folder)?.sync_all()?)
         };
-        saved.await.with_context(|| format!("cannot write {}", file.display()))
+        saved.await.with_context(|| format!("{} is not written", file.display()))
     }
 
     async fn write(&self, sink: &mut dyn Write, audience: Audience, progress: &Progress) -> Result<()> {
