@@ -3,7 +3,7 @@
 use crate::{
     Cell, Item, ProgramError, TOO_MUCH, Workspace, acl, event, limits,
     rehearsal::Rehearsal,
-    table::{self, Command, Route, flags::*},
+    table::{self, Command, Handler, Route, flags::*},
     transaction,
     undeclared::{Search, Slot},
 };
@@ -89,12 +89,14 @@ impl Call {
         calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
     }
 
-    /// Whether it would hold up a round for too long, and has another way to run.
+    /// Whether it has another way to run, and would hold up a round for too long or omit keys that its leader has no room for.
     #[must_use]
     #[inline]
     pub fn outgrows_round(&self) -> bool {
-        let search = self.search.as_ref().filter(|_| self.command.is_some_and(|it| it.has(WALKS)));
-        search.is_some_and(|search| search.slot.size() > Some(limits::ROUND_LISTED_KEYS))
+        let (Some(search), Some(command)) = (&self.search, self.command) else { return false };
+        (command.has(WALKS) && search.slot.size() > Some(limits::ROUND_LISTED_KEYS))
+            || (matches!(command.route, Route::Node(Handler::Keys | Handler::Scan))
+                && search.slot.lacks_keys())
     }
 
     /// The undeclared keys that its leader has added. They follow a repeat of its first key.

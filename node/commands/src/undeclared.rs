@@ -23,6 +23,11 @@ pub trait Slot: fmt::Debug + Send + Sync {
     /// How many keys its single-slot database has, if they are too many to walk over.
     fn size(&self) -> Option<u64>;
 
+    /// Whether other owners may hold keys that the leader has had no room for.
+    fn lacks_keys(&self) -> bool {
+        false
+    }
+
     /// About `count` keys from `cursor` on, and the next cursor, which is 0 at the end.
     ///
     /// # Errors

@@ -188,7 +188,7 @@ impl Scanner {
             let listed =
                 Listed { keyspace, value_type, slots, limit, level, deadline: began + timeout, relied_on };
             let (page, next) = self.page(&view, listed, cursor).await?;
-            may_lack_keys |= page.may_lack_keys;
+            may_lack_keys |= page.may_lack_keys();
             let page = Vec::from_iter(page.keys.into_iter().filter_map(|key| keyspace.name(key)));
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();

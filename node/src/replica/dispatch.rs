@@ -172,6 +172,9 @@ impl LocalReplica {
                 Reply::NoteQuorum(())
             }
             Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),
+            Request::LacksDeclined(call) => {
+                Reply::LacksDeclined(call.vnodes.iter().any(|vnode| self.vnodes.declined.contains(*vnode)))
+            }
             Request::KeepDoubt(call) => {
                 self.keep_doubt(call.doubt.clone());
                 Reply::KeepDoubt(())

@@ -219,6 +219,8 @@ calls! {
     90 GetVitals -> Vitals;
     /// What the node finds wrong with itself.
     97 GetTroubles -> Troubles;
+    /// Whether the node may lack keys of these vnodes that it has had no room for, and that a quorum holds.
+    98 LacksDeclined { vnodes: Vec<Vnode> } -> bool;
 }
 
 /// What clients subscribe to.

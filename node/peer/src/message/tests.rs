@@ -117,6 +117,7 @@ fn samples() -> Vec<(Request, Reply)> {
         ),
         (NoteQuorum { key: (Vnode(3), 7) }.into(), Reply::NoteQuorum(())),
         (LacksEvicted.into(), Reply::LacksEvicted(true)),
+        (LacksDeclined { vnodes: vec![Vnode(3)] }.into(), Reply::LacksDeclined(true)),
         (KeepDoubt { doubt: doubt.clone() }.into(), Reply::KeepDoubt(())),
         (GetDoubts { owner: doubt.owner.clone() }.into(), Reply::GetDoubts(vec![doubt])),
         (Vouch { values: vec![((Vnode(1), 2), Tag::FIRST)] }.into(), Reply::Vouch(vec![false])),

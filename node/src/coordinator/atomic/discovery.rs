@@ -173,6 +173,10 @@ impl Slot for OwnCopy {
             .filter(|keys| *keys > WALKED_KEYS)
     }
 
+    fn lacks_keys(&self) -> bool {
+        self.replicas.local.vnodes.declined.contains(self.vnode)
+    }
+
     fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {
         let LocalReplica { store, vnodes, .. } = &*self.replicas.local;
         if self.view.single_slot(self.keyspace).is_none() {

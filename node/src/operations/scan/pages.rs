@@ -1,8 +1,10 @@
 //! Gets one page of a scan from as many owners as it takes to have all keys.
 //!
-//! One owner that has evicted nothing is enough. Otherwise any owner may be alone with a key, so all are asked. The keys of one that
-//! is not heard are missing from the page, and a client that deletes what it is shown would see them come back. So that owner gets a
-//! [doubt](crate::doubts).
+//! One owner is enough, unless it has evicted keys or has had no room for some. Then all are asked.
+//!
+//! After evictions, any owner may be alone with a key. The keys of one that is not heard are missing from the page, and a client that
+//! deletes what it is shown would see them come back. So that owner gets a [doubt](crate::doubts). A key that an owner has declined
+//! needs none, because a quorum holds it.
 
 use super::Scanner;
 use crate::{
@@ -19,7 +21,7 @@ use crate::{
 };
 use futures::future::{join, join_all};
 use shoal_membership::ClusterView;
-use shoal_peer::message::{Doubt, KeepDoubt, KeyPattern, LacksEvicted, PeerError, TagRange};
+use shoal_peer::message::{Doubt, KeepDoubt, KeyPattern, LacksDeclined, LacksEvicted, PeerError, TagRange};
 use shoal_proto::types::{
     Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, ValueType, Vnode,
     WriterId,
@@ -44,16 +46,24 @@ pub(super) struct Listed<'a> {
 pub(super) struct Page {
     pub(super) keys: Vec<Key>,
     end: (Vnode, u64),
-    /// An owner that has not added its keys may hold further ones.
-    pub(super) may_lack_keys: bool,
+    /// All owners that have added their keys have evicted some.
+    lacks_evicted: bool,
+    /// All of them have had no room for some.
+    lacks_declined: bool,
 }
 
 impl Page {
+    /// Whether an owner that has not added its keys may hold further ones.
+    pub(super) fn may_lack_keys(&self) -> bool {
+        self.lacks_evicted || self.lacks_declined
+    }
+
     /// Adds another owner's page that has the same beginning. The shorter one ends both.
     fn merge(&mut self, other: Self) {
         self.end = self.end.min(other.end);
         self.keys.extend(other.keys);
-        self.may_lack_keys &= other.may_lack_keys;
+        self.lacks_evicted &= other.lacks_evicted;
+        self.lacks_declined &= other.lacks_declined;
     }
 }
 
@@ -84,7 +94,7 @@ impl Scanner {
                     heard.push(other);
                 }
             }
-            if page.may_lack_keys {
+            if page.may_lack_keys() {
                 let is_needed = |it: &u16| !heard.contains(it) && self.replicas.lives(view, *it);
                 let rest = Vec::from_iter(owners.iter().copied().filter(is_needed));
                 let pages = join_all(Vec::from_iter(rest.iter().map(|it| list(*it, patient_until)))).await;
@@ -93,12 +103,14 @@ impl Scanner {
                     page.merge(more);
                     heard.push(other);
                 }
-                page.may_lack_keys &= heard.len() < view.owners(vnode).len();
+                let all = view.owners(vnode).len();
+                page.lacks_evicted &= heard.len() < all;
+                page.lacks_declined &= heard.len() < Consistency::Quorum.required(all);
             }
-            if page.may_lack_keys && !mutant::active("list_without_doubt") {
+            if page.lacks_evicted && !mutant::active("list_without_doubt") {
                 self.go_on_without_others(view, listed, vnode, &heard, &mut page).await?;
             }
-            if heard.len() > 1 || page.may_lack_keys {
+            if heard.len() > 1 || page.lacks_evicted {
                 self.trim(view, &mut page);
             }
             let next = match page.end {
@@ -170,6 +182,8 @@ impl Scanner {
     ) -> Option<Page> {
         let (vnodes, member) = (run_of(view, slots, first, owner), view.member(owner));
         let (last, slot) = (vnodes.last().copied().unwrap_or(first), slots.single());
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let declined = self.replicas.ask(&member.node_id, LacksDeclined { vnodes: vnodes.clone() }, left());
         let listing = KeyListing {
             vnodes,
             slot,
@@ -182,17 +196,21 @@ impl Scanner {
         let (outcomes, mut heard) = mpsc::channel(1);
         let done = Done::new(move |outcome| drop(outcomes.try_send(outcome)));
         let request = ReplicaRequest { stamp: None, op: ReplicaOp::ListKeys(listing), deadline, done };
-        // A page of this node's own is listed at once, and there may be many.
-        self.replicas.peers.cores.in_background(async { self.replicas.submit(view, owner, request) }).await;
-        let left = deadline.saturating_duration_since(Instant::now());
-        let (answer, lacks) =
-            join(heard.recv(), self.replicas.ask(&member.node_id, LacksEvicted, left)).await;
-        let Ok(ReplicaAnswer::Keys(KeysPage { keys, next })) = answer? else { return None };
-        let may_lack_keys = match lacks {
-            Err(PeerError::UnknownCall) => self.replicas.local.cluster_evicts(),
-            lacks => lacks.ok()?,
+        let listed = async {
+            // A page of this node's own is listed at once, and there may be many.
+            let submit = async { self.replicas.submit(view, owner, request) };
+            self.replicas.peers.cores.in_background(submit).await;
+            join(heard.recv(), self.replicas.ask(&member.node_id, LacksEvicted, left())).await
         };
-        Some(Page { keys, end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)), may_lack_keys })
+        // The owner may fetch declined keys or evict others at any time, so one question precedes the page and one follows it.
+        let (declined, (answer, evicted)) = join(declined, listed).await;
+        let Ok(ReplicaAnswer::Keys(KeysPage { keys, next })) = answer? else { return None };
+        Some(Page {
+            keys,
+            end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)),
+            lacks_evicted: answer_or(evicted, self.replicas.local.cluster_evicts())?,
+            lacks_declined: answer_or(declined, false)?,
+        })
     }
 
     /// The owner whose order a cursor follows, and where in it, if it still keeps that order.
@@ -213,6 +231,14 @@ impl Scanner {
             (rank(view, *owner, prospect), Some(*owner) != view.my_index())
         });
         owners
+    }
+}
+
+/// An owner's answer, or `assumed` if its release does not know the question.
+fn answer_or(answer: Result<bool, PeerError>, assumed: bool) -> Option<bool> {
+    match answer {
+        Err(PeerError::UnknownCall) => Some(assumed),
+        answer => answer.ok(),
     }
 }
 

@@ -1,11 +1,14 @@
 //! Owners that differ, with nobody to tell them but each other.
 
-use crate::support::cluster::{TestCluster, at, eventually};
+use crate::support::{
+    child::run,
+    cluster::{TestCluster, ask, at, eventually},
+};
 use shoal_node::{config::NodeConfig, replica::LocalReplica, store::EvictionPolicy};
 use shoal_proto::types::{
-    Cause, Consistency, Entry, Key, Refusal, ReplicaAnswer, ReplicaOp, Tag, Value, Vnode, WriterId,
+    Cause, Consistency, Database, Entry, Key, Refusal, ReplicaAnswer, ReplicaOp, Tag, Value, Vnode, WriterId,
 };
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// A cluster whose owners agree often.
 async fn start() -> TestCluster {
@@ -133,22 +136,29 @@ async fn an_owner_that_restarts_knows_up_to_where_the_others_have_agreed() {
 
 /// A cluster that has settled 400 keys, of which node 2 has had no room for some.
 async fn settled_beside_a_small_owner() -> TestCluster {
-    let mut cluster = TestCluster::prepare(3, |config| {
-        often(config);
-        config.eviction_policy = EvictionPolicy::NoEviction;
-    });
+    let mut cluster = TestCluster::prepare(3, without_eviction);
     (cluster.nodes[2].config.max_memory, cluster.nodes[2].snapshot) = (4 << 20, Some(Arc::default()));
     for i in 0..3 {
         cluster.start_node(i).await;
     }
     cluster.wait_ready().await;
-    let owners = [0, 1, 2].map(|i| cluster.node(i).local());
+    settle_too_much_for(&cluster, 2).await;
+    cluster
+}
+
+fn without_eviction(config: &mut NodeConfig) {
+    often(config);
+    config.eviction_policy = EvictionPolicy::NoEviction;
+}
+
+async fn settle_too_much_for(cluster: &TestCluster, small: usize) {
+    let writer = cluster.node((small + 1) % 3).local();
     let value = Value::new(vec![7; 20_000]).unwrap();
     let mut last = None;
     for n in 0..400 {
-        let tag = next_tag(&owners[0]);
+        let tag = next_tag(&writer);
         let entry = Entry::live(tag, 0, None, value.clone());
-        assert!(matches!(write(&owners[0], &key(n), entry), ReplicaAnswer::Write(_)));
+        assert!(matches!(write(&writer, &key(n), entry), ReplicaAnswer::Write(_)));
         last = Some(tag);
     }
     for i in 0..3 {
@@ -162,11 +172,63 @@ async fn settled_beside_a_small_owner() -> TestCluster {
         })
         .await;
     }
-    assert_eq!(cluster.held(1).len(), 400);
-    let held = cluster.held(2).len();
+    assert_eq!(cluster.held((small + 2) % 3).len(), 400);
+    let held = cluster.held(small).len();
     let declined: u64 = (0..3).map(|i| cluster.metric(i, "shoal_rounds_declined_entries_total")).sum();
     assert!(declined >= 400 - held as u64 && held < 400, "{declined} declined, {held} held");
-    cluster
+}
+
+/// How many keys `KEYS` and `SCAN` list through a node.
+async fn listed(cluster: &TestCluster, node: usize) -> [usize; 2] {
+    let (client, mut keys) = (cluster.connect(node).await, Vec::<String>::new());
+    eventually("KEYS answers", async || ask(&client, "KEYS *").await.map(|all| keys = all).is_ok()).await;
+    let (mut cursor, mut scanned) = (0, BTreeSet::new());
+    eventually("the scan ends", async || {
+        let step = ask::<(u64, Vec<String>)>(&client, &format!("SCAN {cursor} COUNT 90")).await;
+        let Ok((next, page)) = step else { return false };
+        scanned.extend(page);
+        cursor = next;
+        cursor == 0
+    })
+    .await;
+    [keys.len(), scanned.len()]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn listings_through_an_owner_without_room_have_all_keys_or_its_backup_says_that_they_do_not() {
+    let mut cluster = settled_beside_a_small_owner().await;
+    assert_eq!(listed(&cluster, 2).await, [400, 400]);
+    let (directory, grpc) = (tempfile::tempdir().unwrap(), cluster.nodes[2].config.listen.grpc.to_string());
+    let file = directory.path().join("all.rdb").display().to_string();
+    let words = ["backup", &file, "--consistency", "ONE", "--json", "--node", &grpc];
+    eventually("a backup is complete", async || {
+        let backup = run(&words, b"").await;
+        assert!(backup.code != Some(0) || backup.json()["keys"] == 400, "{}", backup.json());
+        backup.code == Some(0)
+    })
+    .await;
+
+    cluster.stop_node(0).await;
+    cluster.stop_node(1).await;
+    eventually("a backup may lack keys", async || run(&words, b"").await.code == Some(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_slot_database_lists_the_keys_that_its_leader_had_no_room_for() {
+    let mut cluster = TestCluster::prepare(3, without_eviction);
+    for i in 0..3 {
+        cluster.nodes[i].options.single_slot_databases = vec![Database::default()];
+        cluster.start_node(i).await;
+    }
+    cluster.wait_ready().await;
+    let view = cluster.node(0).local().cluster.view();
+    let first = view.member(view.owners(view.vnode_of(key(0).as_bytes()).unwrap())[0]);
+    let leader = (0..3).find(|i| *cluster.node(*i).local().cluster.view().me() == first.node_id).unwrap();
+    cluster.node(leader).local().store.set_max_bytes(4 << 20);
+    settle_too_much_for(&cluster, leader).await;
+    for i in 0..3 {
+        assert_eq!(listed(&cluster, i).await, [400, 400]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

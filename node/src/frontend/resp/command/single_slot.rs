@@ -74,7 +74,7 @@ pub(super) fn lead(
         let led = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
         let plain = std::mem::replace(plan, led);
         // One string always fits an operation.
-        if matches!(plain.commands, Commands::Many(_) | Commands::One(Command::Query(_) | Command::Keys(_))) {
+        if names_keys || matches!(plain.commands, Commands::Many(_) | Commands::One(Command::Query(_))) {
             plan.terms.plain = Some(Box::new(plain));
         }
     }

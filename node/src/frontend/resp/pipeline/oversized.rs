@@ -1,4 +1,5 @@
 //! Runs a command of a single-slot database as an ordinary database would, if its values or its answer exceed one atomic operation.
+//! A listing also runs that way if the leader has had no room for some keys.
 
 use crate::{
     coordinator::CoordinatorError,
