@@ -64,11 +64,17 @@ pub(super) struct Request {
     pub(super) bytes: Vec<u8>,
     /// To run it twice does no harm.
     pub(super) is_idempotent: bool,
+    /// It is repeated after `NOQUORUM`, as after any transient failure. Otherwise that is its reply.
+    waits_for_quorum: bool,
 }
 
 impl Request {
     pub(super) fn idempotent(words: &[&[u8]]) -> Self {
-        Self { bytes: command(words), is_idempotent: true }
+        Self { is_idempotent: true, ..Self::once(command(words)) }
+    }
+
+    pub(super) fn once(bytes: Vec<u8>) -> Self {
+        Self { bytes, is_idempotent: false, waits_for_quorum: true }
     }
 }
 
@@ -157,7 +163,7 @@ impl Cluster {
         let mut failure = Reply::Nil;
         for _ in 0..places.len() {
             let reply = connection.input.reply().await.with_context(node)?;
-            if reply.is_transient() {
+            if reply.is_transient() && (requests[places[0]].waits_for_quorum || !reply.lacks_quorum()) {
                 failure = reply;
                 places.rotate_left(1);
             } else if let Some(place) = places.pop_front() {
@@ -188,19 +194,39 @@ impl Cluster {
 
     /// Runs one idempotent command, which must succeed.
     pub(super) async fn ask(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
-        let reply = self.reply(database, words).await?;
+        let reply = self.reply(database, &Request::idempotent(words)).await?;
         reply.checked()?;
         Ok(reply)
     }
 
-    /// Runs one idempotent command, whose reply may be an error.
-    async fn reply(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
+    /// Whether a read may miss a key only because the owner that holds it is slow.
+    pub(super) fn may_miss(&self) -> bool {
+        self.level == Consistency::One
+    }
+
+    /// Reads one key. A quorum confirms a miss at ONE, if the key has a quorum.
+    pub(super) async fn read(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
+        let reply = self.ask(database, words).await?;
+        if reply != Reply::Nil || !self.may_miss() {
+            return Ok(reply);
+        }
+        let at_quorum = Request::idempotent(&[&[b"CL", &b"QUORUM"[..]], words].concat());
+        let reply = self.reply(database, &Request { waits_for_quorum: false, ..at_quorum }).await?;
+        if reply.lacks_quorum() {
+            return Ok(Reply::Nil);
+        }
+        reply.checked()?;
+        Ok(reply)
+    }
+
+    /// Runs one request, whose reply may be an error.
+    async fn reply(&mut self, database: u64, request: &Request) -> Result<Reply> {
         let mut answer = Reply::Nil;
         let mut keep = |_, reply| {
             answer = reply;
             Ok(())
         };
-        self.run(database, &[&Request::idempotent(words)], &mut keep).await?;
+        self.run(database, &[request], &mut keep).await?;
         Ok(answer)
     }
 
@@ -233,7 +259,7 @@ impl Scan {
         while let Some(cursor) = &self.cursor {
             let mut words: Vec<&[u8]> = vec![b"CLUSTERSCAN", cursor, b"COUNT", b"1000"];
             words.extend(self.may_lack_keys.map(|_| &b"WITHGAPS"[..]));
-            let page = cluster.reply(self.database, &words).await?;
+            let page = cluster.reply(self.database, &Request::idempotent(&words)).await?;
             // Nodes up to 0.1.4 lack the option.
             if page == Reply::Error("ERR syntax error".into()) && self.may_lack_keys.take().is_some() {
                 continue;

@@ -72,6 +72,10 @@ impl Reply {
         TRANSIENT.contains(&text.split(' ').next().unwrap_or_default()) || text.starts_with(TOO_MANY_CLIENTS)
     }
 
+    pub(super) fn lacks_quorum(&self) -> bool {
+        matches!(self, Self::Error(text) if text.starts_with("NOQUORUM "))
+    }
+
     /// Fails if it is an error.
     pub(super) fn checked(&self) -> Result<&Self> {
         match self {

@@ -344,17 +344,17 @@ async fn read(
     take: &mut dyn FnMut(&Bytes, Dumped) -> Result<()>,
 ) -> Result<()> {
     let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
-    let mut long = Vec::new();
+    let (mut alone, may_miss) = (Vec::new(), cluster.may_miss());
     let mut add = |place: usize, reply: Reply| match dumped(&reply)? {
-        Some((value, _)) if value.is_reference() => {
-            long.push(keys[place].clone());
+        value if value.as_ref().map_or(may_miss, |(value, _)| value.is_reference()) => {
+            alone.push(keys[place].clone());
             Ok(())
         }
         value => take(&keys[place], value),
     };
     cluster.run(database, &reads.iter().collect::<Vec<_>>(), &mut add).await?;
-    for key in long {
-        take(&key, read_in_chunks(cluster, &Name { database, key: key.clone() }).await?)?;
+    for key in alone {
+        take(&key, read_alone(cluster, &Name { database, key: key.clone() }).await?)?;
     }
     Ok(())
 }
@@ -377,11 +377,11 @@ fn dumped(reply: &Reply) -> Result<Dumped> {
     Ok(Some((value, (expiry > 0).then(|| rdb::instant(expiry)))))
 }
 
-/// Reads one version of a long collection. It begins again with a newer one if the owners have lost that.
-async fn read_in_chunks(cluster: &mut Cluster, Name { database, key }: &Name) -> Result<Dumped> {
+/// Reads one key, and a long collection in chunks of one version. It begins again with a newer one if the owners have lost that.
+async fn read_alone(cluster: &mut Cluster, Name { database, key }: &Name) -> Result<Dumped> {
     const ATTEMPTS: usize = 5;
     'attempts: for _ in 0..ATTEMPTS {
-        let reply = cluster.ask(*database, &[b"SHOAL.DUMP", key]).await?;
+        let reply = cluster.read(*database, &[b"SHOAL.DUMP", key]).await?;
         let (reference, expiry) = match dumped(&reply)? {
             Some((value, expiry)) if value.is_reference() => (value, expiry),
             whole => return Ok(whole),

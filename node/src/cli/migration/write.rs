@@ -63,7 +63,7 @@ impl Write {
             words.extend_from_slice(edit);
         }
         let bytes = command(&Vec::from_iter(words.iter().map(|word| &word[..])));
-        let request = Request { bytes, is_idempotent: false };
+        let request = Request::once(bytes);
         Self { request, command: b"SHOAL.REPLAY", slot: Some(ring::slot(&name.key)), long: None, name }
     }
 

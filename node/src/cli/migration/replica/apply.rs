@@ -117,9 +117,7 @@ impl Replica<'_> {
                 is_done = reply.number().is_ok_and(|it| it == 1) || reply.text().is_ok_and(|it| it == "OK");
                 Ok(())
             };
-            self.cluster
-                .run(names[0].database, &[&Request { bytes, is_idempotent: false }], &mut note)
-                .await?;
+            self.cluster.run(names[0].database, &[&Request::once(bytes)], &mut note).await?;
             self.backlog.renamed_to(&names[1]);
         }
         self.job.progress.report().changes += 2 * usize::from(is_done);
