@@ -24,7 +24,7 @@ async fn until_notice(cluster: &TestCluster, node: usize, expected: &str) {
     eventually(&format!("node {node} says: {expected}"), tells).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 5)]
 async fn late_first_members_get_their_seats_and_zones_with_or_without_a_name() {
     let mut cluster =
         TestCluster::prepare(5, |config| (config.vnodes, config.dead_node_grace) = (16, 15 * PATIENCE));

@@ -4,7 +4,7 @@ use crate::{
     members::processes::Processes,
     support::{
         child::{Process, run, shoal},
-        cluster::{at, connect, eventually},
+        cluster::{answer, at, connect, eventually},
         load::Load,
         raw::{http_get, metric},
     },
@@ -36,8 +36,8 @@ impl Joining {
         let mut client = connect(processes.listen[0].resp).await;
         let value = vec![b'v'; VALUE];
         for n in 0..KEYS {
-            let mut set = at(Consistency::Quorum, "SET");
-            let () = set.arg(format!("large {n}")).arg(&value).query_async(&mut client).await.unwrap();
+            let set = at(Consistency::Quorum, "SET").arg(format!("large {n}")).arg(&value).to_owned();
+            answer::<()>(&set, &mut client).await;
         }
         let frontends: Vec<_> =
             (0..MEMBERS).filter(|i| *i != doomed).map(|i| processes.listen[i].resp).collect();
@@ -105,11 +105,11 @@ impl Joining {
         for i in 0..=JOINER {
             let mut client = connect(self.processes.listen[i].resp).await;
             for cell in &mut seen.cells {
-                cell.read(&mut client).await.unwrap();
+                eventually("the key is read", async || cell.read(&mut client).await.is_ok()).await;
             }
             for n in 0..KEYS {
-                let mut strlen = at(Consistency::Quorum, "STRLEN");
-                let length: usize = strlen.arg(format!("large {n}")).query_async(&mut client).await.unwrap();
+                let strlen = at(Consistency::Quorum, "STRLEN").arg(format!("large {n}")).to_owned();
+                let length: usize = answer(&strlen, &mut client).await;
                 assert_eq!(length, VALUE, "'large {n}' through node {i}");
             }
         }

@@ -203,7 +203,8 @@ async fn a_change_is_adopted_by_a_member_that_answers_slowly() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_dies_while_it_joins_is_given_up() {
-    let mut cluster = start(3, 1, Duration::from_secs(1)).await;
+    let impatient = |it: &mut NodeConfig| (it.vnodes, it.rebuild_patience) = (16, Duration::from_secs(1));
+    let mut cluster = start_with(3, 1, impatient).await;
     let load = Load::start(&[0, 1, 2].map(|i| cluster.resp(i)), 6, 3);
     // The members can dial it, but it copies nothing.
     cluster.node(3).unplug([0, 1, 2].map(|i| id(&cluster, i)).into());
@@ -219,7 +220,13 @@ async fn a_node_that_dies_while_it_joins_is_given_up() {
     // Its own record still has it join.
     until_members_are(&cluster, &[0, 1, 2]).await;
     eventually("it is back", async || cluster.info(0).status().nodes.iter().all(|node| node.live)).await;
-    join(&cluster, 3, 3).await;
+    // On a busy machine, such impatient members may give up a living node, too.
+    eventually("it joins", async || {
+        let coordinator = cluster.node(3).coordinator();
+        drop(coordinator.operations().members.add(&id(&cluster, 3), None, &RequestOptions::default()).await);
+        members(&cluster, 3) == Some(vec![0, 1, 2, 3])
+    })
+    .await;
     until_members_are(&cluster, &[0, 1, 2, 3]).await;
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::{
     child::run,
-    cluster::{TestCluster, ask, at, eventually},
+    cluster::{TestCluster, answer, at, eventually},
 };
 use shoal_node::{config::NodeConfig, replica::LocalReplica, store::EvictionPolicy};
 use shoal_proto::types::{
@@ -180,18 +180,16 @@ async fn settle_too_much_for(cluster: &TestCluster, small: usize) {
 
 /// How many keys `KEYS` and `SCAN` list through a node.
 async fn listed(cluster: &TestCluster, node: usize) -> [usize; 2] {
-    let (client, mut keys) = (cluster.connect(node).await, Vec::<String>::new());
-    eventually("KEYS answers", async || ask(&client, "KEYS *").await.map(|all| keys = all).is_ok()).await;
-    let (mut cursor, mut scanned) = (0, BTreeSet::new());
-    eventually("the scan ends", async || {
-        let step = ask::<(u64, Vec<String>)>(&client, &format!("SCAN {cursor} COUNT 90")).await;
-        let Ok((next, page)) = step else { return false };
+    let (mut client, mut cursor, mut scanned) = (cluster.connect(node).await, 0_u64, BTreeSet::new());
+    let keys: Vec<String> = answer(redis::cmd("KEYS").arg("*"), &mut client).await;
+    loop {
+        let page: Vec<String>;
+        (cursor, page) = answer(redis::cmd("SCAN").arg((cursor, "COUNT", 90)), &mut client).await;
         scanned.extend(page);
-        cursor = next;
-        cursor == 0
-    })
-    .await;
-    [keys.len(), scanned.len()]
+        if cursor == 0 {
+            return [keys.len(), scanned.len()];
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

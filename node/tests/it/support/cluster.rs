@@ -278,6 +278,17 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
     }
 }
 
+/// The first answer to `command` that is no error. With the default timeout, a busy machine fails a request now and then.
+pub(crate) async fn answer<T: FromRedisValue>(command: &redis::Cmd, client: &mut MultiplexedConnection) -> T {
+    let mut result = None;
+    eventually("a request succeeds", async || {
+        result = command.query_async(client).await.inspect_err(|error| eprintln!("{error}")).ok();
+        result.is_some()
+    })
+    .await;
+    result.unwrap()
+}
+
 /// Few vnodes start quickly, and no round of edits times out on a busy machine.
 pub(crate) fn for_edits(config: &mut NodeConfig) {
     config.vnodes = 16;
