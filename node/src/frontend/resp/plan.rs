@@ -131,6 +131,11 @@ impl Plan {
         Self { commands, tracked: false, terms }
     }
 
+    /// Whether it answers with the names of keys that it looks for.
+    pub(super) fn lists_keys(&self) -> bool {
+        matches!(self.commands(), [Command::Scan(_) | Command::Keys(_) | Command::ListIn(..)])
+    }
+
     /// This plan as that of the command called `name`, run with these options.
     pub(super) fn named(mut self, name: &'static str, options: RequestOptions) -> Self {
         (self.terms.name, self.terms.options) = (name, options);

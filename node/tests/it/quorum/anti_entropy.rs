@@ -224,8 +224,26 @@ async fn a_single_slot_database_lists_the_keys_that_its_leader_had_no_room_for()
     let leader = (0..3).find(|i| *cluster.node(*i).local().cluster.view().me() == first.node_id).unwrap();
     cluster.node(leader).local().store.set_max_bytes(4 << 20);
     settle_too_much_for(&cluster, leader).await;
+    let mut pipeline = redis::pipe();
+    pipeline
+        .exists("before")
+        .ignore()
+        .keys("*")
+        .cmd("SCAN")
+        .arg(&["0", "COUNT", "1000"])
+        .exists("after")
+        .ignore();
     for i in 0..3 {
         assert_eq!(listed(&cluster, i).await, [400, 400]);
+        let mut client = cluster.connect(i).await;
+        eventually("a pipeline is answered", async || {
+            let answers = pipeline.query_async::<(Vec<String>, (u64, Vec<String>))>(&mut client).await;
+            let Ok((keys, (cursor, page))) = answers else { return false };
+            assert_eq!(keys.len(), 400);
+            assert!(cursor != 0 || page.len() == 400, "a scan has ended after {} keys", page.len());
+            true
+        })
+        .await;
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) fn lead(
         return Ok(false);
     }
     // A leader lists its own copies, and other owners may hold what it has evicted.
-    let names_keys = matches!(plan.commands(), [Command::Scan(_) | Command::Keys(_) | Command::ListIn(..)]);
+    let names_keys = plan.lists_keys();
     if (row.has(LISTS) && is_strict(frontend, session))
         || (names_keys && frontend.coordination().cluster_evicts())
     {

@@ -1,5 +1,5 @@
 //! Pipelined edits of one slot, and changes of their keys' expiry. They run as one atomic operation, since each would wait for the
-//! round of the last. In a single-slot database, any commands do.
+//! round of the last. In a single-slot database, any commands but listings do.
 
 use super::{Pipeline, budget::Share};
 use crate::{
@@ -105,7 +105,9 @@ impl SameSlotBatch {
                 Command::Perform(program, None) if terms.is_ordered => {
                     let keyspace = |named: &NamedKey| Keyspace::of(named.key.as_bytes());
                     let first = self.key().or(program.keys.first()).map(keyspace);
-                    program.bytes() < limits::RESP_SHARED_BYTES
+                    // A leader would take a joined listing for part of a transaction, and never leave it to its plain plan.
+                    !terms.plain.as_deref().is_some_and(Plan::lists_keys)
+                        && program.bytes() < limits::RESP_SHARED_BYTES
                         && program.keys.iter().all(|named| Some(keyspace(named)) == first)
                 }
                 Command::Perform(program, None) => {
