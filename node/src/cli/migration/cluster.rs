@@ -53,7 +53,7 @@ impl ClusterOptions {
         let Contact { tls, secret, .. } = Contact::of(&self.target)?;
         let password = secret.map(|secret| secret.reveal().into());
         let access = Access { tls: tls.connector()?, user: self.user.clone().into(), password };
-        let mut cluster = Cluster { addresses, access, level, connection: None, window: limits::RESP_BATCH };
+        let mut cluster = Cluster::new(addresses, access, level);
         cluster.connection = Some(cluster.dial().await?);
         Ok((remote, status, cluster))
     }
@@ -89,9 +89,22 @@ pub(super) struct Cluster {
     connection: Option<Connection>,
     /// Requests in one pipeline. It shrinks when the cluster does not keep up.
     window: usize,
+    /// Until then, no quorum is asked to confirm a miss.
+    confirms_from: Instant,
 }
 
 impl Cluster {
+    fn new(addresses: VecDeque<String>, access: Access, level: Consistency) -> Self {
+        Self {
+            addresses,
+            access,
+            level,
+            connection: None,
+            window: limits::RESP_BATCH,
+            confirms_from: Instant::now(),
+        }
+    }
+
     pub(super) fn has_password(&self) -> bool {
         self.access.password.is_some()
     }
@@ -199,20 +212,23 @@ impl Cluster {
         Ok(reply)
     }
 
-    /// Whether a read may miss a key only because the owner that holds it is slow.
-    pub(super) fn may_miss(&self) -> bool {
-        self.level == Consistency::One
+    /// Whether [`Self::read`] confirms a miss. At ONE, a read may miss a key only because the owner that holds it is slow.
+    pub(super) fn confirms_misses(&self) -> bool {
+        self.level == Consistency::One && Instant::now() >= self.confirms_from
     }
 
-    /// Reads one key. A quorum confirms a miss at ONE, if the key has a quorum.
+    /// Reads one key. A quorum confirms a miss at ONE, unless a key has lacked one just before.
     pub(super) async fn read(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
         let reply = self.ask(database, words).await?;
-        if reply != Reply::Nil || !self.may_miss() {
+        if reply != Reply::Nil || !self.confirms_misses() {
             return Ok(reply);
         }
         let at_quorum = Request::idempotent(&[&[b"CL", &b"QUORUM"[..]], words].concat());
+        let began = Instant::now();
         let reply = self.reply(database, &Request { waits_for_quorum: false, ..at_quorum }).await?;
         if reply.lacks_quorum() {
+            // That answer may take seconds, and thousands of keys may expire during a backup. So it gets a tenth of the time at most.
+            self.confirms_from = began + began.elapsed() * 10;
             return Ok(Reply::Nil);
         }
         reply.checked()?;
@@ -275,5 +291,52 @@ impl Scan {
             }
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{cell::Cell, time::Duration};
+    use tokio::{
+        io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+        net::TcpListener,
+    };
+
+    /// Answers as a node that has no keys and no quorum. Counts the requests at QUORUM.
+    async fn serve_alone(listener: TcpListener, at_quorum: &Cell<usize>) {
+        let (input, mut output) = listener.accept().await.unwrap().0.into_split();
+        let mut lines = BufReader::new(input).lines();
+        while let Some(header) = lines.next_line().await.unwrap() {
+            let mut request = Vec::new();
+            for _ in 0..2 * header[1..].parse::<usize>().unwrap() {
+                request.extend(lines.next_line().await.unwrap().filter(|line| !line.starts_with('$')));
+            }
+            let reply = match &*request.join(" ") {
+                "CL QUORUM SHOAL.DUMP key" => {
+                    at_quorum.set(at_quorum.get() + 1);
+                    sleep(Duration::from_millis(50)).await;
+                    "-NOQUORUM no other owner answers\r\n"
+                }
+                "SHOAL.DUMP key" => "$-1\r\n",
+                _ => "+OK\r\n",
+            };
+            output.write_all(reply.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn misses_at_one_do_not_each_wait_for_a_quorum_that_is_gone() {
+        const READS: usize = 100;
+        let (listener, at_quorum) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Cell::new(0));
+        let address = listener.local_addr().unwrap().to_string();
+        let reads = async {
+            let mut cluster = Cluster::new([address].into(), Access::default(), Consistency::One);
+            for _ in 0..READS {
+                assert_eq!(cluster.read(0, &[b"SHOAL.DUMP", b"key"]).await.unwrap(), Reply::Nil);
+            }
+        };
+        tokio::join!(serve_alone(listener, &at_quorum), reads);
+        assert!((1..READS / 2).contains(&at_quorum.get()), "{} misses have waited", at_quorum.get());
     }
 }

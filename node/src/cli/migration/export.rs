@@ -344,9 +344,9 @@ async fn read(
     take: &mut dyn FnMut(&Bytes, Dumped) -> Result<()>,
 ) -> Result<()> {
     let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
-    let (mut alone, may_miss) = (Vec::new(), cluster.may_miss());
+    let (mut alone, confirms) = (Vec::new(), cluster.confirms_misses());
     let mut add = |place: usize, reply: Reply| match dumped(&reply)? {
-        value if value.as_ref().map_or(may_miss, |(value, _)| value.is_reference()) => {
+        value if value.as_ref().map_or(confirms, |(value, _)| value.is_reference()) => {
             alone.push(keys[place].clone());
             Ok(())
         }
