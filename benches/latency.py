@@ -115,7 +115,7 @@ class Shoal(Side):
             server.ready()
 
     def run(self, server: Server, *arguments: object) -> None:
-        subprocess.run([*IDLE, SHOAL, *map(str, arguments), f"--node={server.address('grpc')}"], check=True, capture_output=True)
+        subprocess.run([*IDLE, SHOAL, *map(str, arguments), f"--node={server.address('grpc')}"], check=True, stdout=subprocess.DEVNULL)
 
     def backup(self) -> None:
         self.run(self.servers[0], "backup", self.machine.directory / "backup.rdb")
