@@ -230,7 +230,9 @@ impl Evidence {
             return Some(Decision::Failed { why: Setback::Interrupted, maybe: true });
         }
         let ballots = self.receipts().filter(is_its).map(|(ballot, _)| *ballot);
-        let mut undecided = ballots.filter(|ballot| !self.void.contains(ballot));
+        // The one owner that holds a void round may have become a quorum.
+        let needs_two = self.goal.quorums.iter().all(|(_, required)| *required > 1);
+        let mut undecided = ballots.filter(|ballot| !(needs_two && self.void.contains(ballot)));
         let lacks = |owner, ballot| receipts_of(owner).all(|(other, _)| *other != ballot);
         let votes = |owner| self.promise(owner).is_some_and(|it| it.votes);
         if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon) {

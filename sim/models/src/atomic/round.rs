@@ -163,12 +163,12 @@ impl World {
         if is_too_old || is_open { Fate::Unknown } else { Fate::NotDone }
     }
 
-    /// A round fails, and its leader knows that no quorum will accept it. That matters only if it leads a repeat.
+    /// A round fails, and its leader knows that at most one owner will accept it. That matters only if it leads a repeat.
     pub(super) fn void(&self, state: &mut State, attempt: usize) -> Option<()> {
         let (leader, run) = (self.scenario.attempts[attempt].leader, &mut state.runs[attempt]);
         let is_own_repeat = |other: usize| other > attempt && self.scenario.attempts[other].leader == leader;
         require(self.attempts_like(attempt).any(is_own_repeat) && run.has_second_phase())?;
-        require(run.phase != Phase::Spreads && !self.is_quorum(attempt, run.epoch, run.acknowledged))?;
+        require(run.phase != Phase::Spreads && run.acknowledged.count_ones() <= 1)?;
         run.is_void = true;
         Some(())
     }
@@ -209,7 +209,7 @@ impl World {
     pub(super) fn store(&self, state: &mut State, attempt: usize, node: usize) -> Option<()> {
         let run = state.runs[attempt];
         require(run.edit.is_none_or(|edit| !state.is_confirmed(edit)))?;
-        require(!run.is_void || !self.is_quorum(attempt, run.epoch, run.acknowledged | only(node)))?;
+        require(!run.is_void || (run.acknowledged | only(node)).count_ones() <= 1)?;
         let owner = self.admit(state, node, run.epoch)?;
         self.promise(owner, attempt as Ballot + 1, run.floor)?;
         run.edit.into_iter().for_each(|edit| owner.keep(edit));

@@ -31,7 +31,7 @@ pub enum Step {
     Accept(usize, usize),
     /// Its edit reaches an owner as a hint.
     Hint(usize, usize),
-    /// Its answer reaches the client, or its leader learns that no quorum will accept it.
+    /// Its answer reaches the client, or its leader learns that at most one owner will accept it.
     Answer(usize),
     /// Anti-entropy copies from one owner to another.
     Copy(usize, usize),

@@ -1,10 +1,13 @@
 use super::{
+    operation::{Attempt, Kind::Add, again, at},
+    quorum::NEWCOMER,
     rule::{Rule, Sentence},
     scenario::{self, Scenario},
-    step::World,
+    state::State,
+    step::{Step, Unexplained, World},
 };
 use crate::{
-    model::random,
+    model::{Model, random},
     testing::{asked_for, assert_kept, assert_needed},
 };
 
@@ -14,6 +17,51 @@ fn every_operation_happens_once_at_one_moment() {
         let world = World { rule: Rule::default(), scenario };
         assert_kept(&format!("atomic: {}", scenario.name), &world);
     }
+}
+
+/// A world that begins after some steps. A search from its founding would not get that far.
+struct After(World, &'static [Step]);
+
+impl Model for After {
+    type State = State;
+    type Step = Step;
+    type Broken = Unexplained;
+
+    fn founding(&self) -> State {
+        let take = |state, step: &Step| self.after(&state, *step).unwrap_or_else(|| panic!("no {step:?}"));
+        self.1.iter().fold(self.0.founding(), take)
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        self.0.steps()
+    }
+
+    fn after(&self, state: &State, step: Step) -> Option<State> {
+        self.0.after(state, step)
+    }
+
+    fn fingerprint(&self, state: &State) -> u64 {
+        self.0.fingerprint(state)
+    }
+
+    fn judge(&self, state: &State) -> Option<Unexplained> {
+        self.0.judge(state)
+    }
+}
+
+#[test]
+fn an_operation_happens_once_although_only_a_quorum_of_the_new_owners_has_accepted_it() {
+    use Step::{Accept, Adopt, Ask, Begin, Change, Propose, TakeOver};
+    const ATTEMPTS: &[Attempt] = &[at(0, Add), at(0, Add), again(0, 0, Add)];
+    let scenario = Scenario { attempts: ATTEMPTS, ..scenario::REPLACED };
+    #[rustfmt::skip]
+    let accepted_by_two = &[
+        Change, TakeOver(0), TakeOver(1), Change, Adopt(0), Adopt(1), Adopt(2), Adopt(NEWCOMER),
+        Begin(0), Ask(0, 1), Propose(0), Accept(0, 0), Accept(0, NEWCOMER),
+        Change, Adopt(1), Adopt(2), Adopt(0), Adopt(NEWCOMER),
+    ];
+    let world = World { rule: Rule::default(), scenario };
+    assert_kept("atomic: a repeat after an owner is replaced", &After(world, accepted_by_two));
 }
 
 #[test]
