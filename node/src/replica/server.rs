@@ -118,6 +118,11 @@ impl ReplicaService {
         self
     }
 
+    #[cfg(test)]
+    pub(crate) fn server(&self) -> Arc<Server> {
+        self.server.clone()
+    }
+
     /// See [`Server::use_cores`].
     pub(crate) fn use_cores(&self, cores: Vec<Spawn>) {
         self.server.use_cores(cores);

@@ -5,11 +5,11 @@ use crate::{
     limits, mutant,
     replica::{Done, ReplicaRequest},
 };
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Link,
-    message::{Call, PeerError, Request, packed},
+    message::{Call, PeerError, Ping, Request, packed},
 };
 use shoal_proto::types::{MessageBatch, NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
 use std::{sync::Arc, time::Duration};
@@ -17,8 +17,8 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// How often a batch looks whether its stream stands.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How long a batch waits for its answer on a stream that another has replaced, and how often it looks. A link takes as long to
-/// count a stream as silent, so an earlier look would find nothing. An answer ends the wait at once.
+/// How often the peer is pinged while a batch lacks its answer, and how long that answer may follow the reply to a ping. A link takes
+/// as long to count a stream as silent, so an earlier ping would not have it replaced.
 const GRACE: Duration = Duration::from_millis(500);
 
 impl Peers {
@@ -44,7 +44,7 @@ impl Peers {
             biased;
             outcome = told => matches!(outcome, Ok(Ok(ReplicaAnswer::Accepted))),
             // A large batch may still be on its way.
-            () = await_replacement(&link), if is_small => false,
+            () = await_loss(&link), if is_small => false,
         }
     }
 
@@ -120,12 +120,75 @@ impl Peers {
     }
 }
 
-/// Ends once a later stream has stood for a while. The peer can be reached then, so the present stream has lost what it still owes.
-async fn await_replacement(link: &Link) {
-    let began = Instant::now();
-    while !link.age().is_some_and(|age| (GRACE..began.elapsed()).contains(&age)) {
-        tokio::time::sleep(GRACE).await;
-        // Only a silent stream is replaced.
-        link.call();
+/// Ends a while after the peer has answered a later request. What it still owes of earlier batches is lost then, and must not
+/// hold up the next.
+async fn await_loss(link: &Arc<Link>) {
+    let mut pings = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(reply) = pings.next() => if reply != Err(PeerError::NoReply) { break },
+            () = tokio::time::sleep(GRACE) => pings.push(link.clone().send_call(Ping, limits::PUBSUB_PATIENCE)),
+        }
+    }
+    // The ping may have taken a new stream. A peer that wakes from a pause still answers on the old one.
+    tokio::time::sleep(GRACE).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assembly::testing::{TestNode, VNODES};
+    use shoal_peer::{
+        Handler, Received,
+        batch::{AnswersMut, Ops},
+        message::{Reply, Served},
+    };
+    use shoal_proto::types::{EventClasses, Fence, OwnerTable};
+
+    /// Answers calls, and loses all other requests.
+    #[derive(Clone)]
+    struct Lossy;
+
+    impl Handler for Lossy {
+        fn connected(&self, _: &NodeId) {}
+
+        fn answer(&self, _: Option<&Fence>, _: ReplicaOp, _: &Received<'_>) -> Option<ReplicaAnswer> {
+            None
+        }
+
+        fn answer_call(&self, _: &NodeId, _: Request) -> Served {
+            Served::Now(Some(Reply::Ping(())))
+        }
+
+        fn answer_batch(&self, _: &Ops, _: &mut AnswersMut) {}
+    }
+
+    #[tokio::test]
+    async fn a_batch_that_a_busy_stream_has_lost_is_given_up_before_it_times_out() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let nodes = [TestNode::new(0, ""), TestNode::new(1, &listener.local_addr().unwrap().to_string())];
+        TestNode::form_cluster(&nodes, OwnerTable::new(2, [0, 1].repeat(VNODES.into())).unwrap());
+        let server = nodes[1].start().server();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let server = server.clone();
+                tokio::spawn(async move { server.serve_frames(Box::new(socket), &Lossy).await });
+            }
+        });
+        nodes[0].start();
+        let (peers, target) = (nodes[0].peers(), nodes[1].id());
+        let busy = async {
+            loop {
+                let _ = peers.ask(target, Ping, limits::PUBSUB_PATIENCE).await;
+            }
+        };
+        let batch = MessageBatch { sequence: (1, 1), events: EventClasses::default(), messages: Vec::new() };
+        let deadline = Instant::now() + limits::PUBSUB_PATIENCE;
+        tokio::select! {
+            biased;
+            has_arrived = peers.publish(target, batch) => assert!(!has_arrived && Instant::now() < deadline),
+            () = busy => {}
+        }
     }
 }
