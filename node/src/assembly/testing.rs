@@ -128,6 +128,7 @@ impl TestNode {
         let rng = self.env.rng("handshakes");
         ReplicaService::new(identity.clone(), local, Arc::default(), peers, rng, shutdown.clone())
             .with_leader(coordinator.leader())
+            .with_bus(coordinator.bus.clone())
             .with_coordinator(coordinator.clone())
     }
 

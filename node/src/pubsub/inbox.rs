@@ -3,7 +3,7 @@
 use super::{Bus, audiences::is_for_subscribers};
 use crate::{limits, mutant, replica::Delivers};
 use shoal_peer::message::{Reply, Request};
-use shoal_proto::types::{EventClasses, MessageBatch, NodeId};
+use shoal_proto::types::{Accept, EventClasses, MessageBatch, NodeId};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 use tokio::time::Instant;
 
@@ -45,6 +45,10 @@ impl Delivers for Bus {
                 self.decline(peer);
             }
         }
+    }
+
+    fn edited(&self, edits: &Accept) {
+        self.wake_for_other_leader(edits);
     }
 
     fn connected(&self, peer: &NodeId) {

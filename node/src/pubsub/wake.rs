@@ -1,28 +1,35 @@
 //! Wakes blocked clients. A key's leader decides both the pop that finds nothing and the push that follows, so no push falls
-//! between a client's attempt and its waiting. Leaders change and messages get lost, so the client's node also checks the owners'
-//! copies for changes.
+//! between a client's attempt and its waiting. Nodes hear of a new leader one after the other, so the old one also wakes its clients
+//! when it stores an edit of the new one. Messages get lost, so the client's node also checks the owners' copies for changes.
 
 use super::Bus;
-use crate::{limits, mutant};
+use crate::{limits, mutant, replica::edited_keys};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::program::Call;
-use shoal_proto::types::{Decision, Message, MessageKind, NamedKey, NodeId, Output};
-use std::collections::{BTreeMap, BTreeSet};
+use shoal_proto::types::{Accept, Decision, Key, Message, MessageKind, NamedKey, NodeId, Output};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Every edit looks into one.
 const SHARDS: usize = 32;
 
-/// Hashes of the keys that this node leads, each with the nodes whose clients are blocked on it. `None` is this node.
+/// Hashes of the keys that this node has led, each with the nodes whose clients are blocked on it. `None` is this node.
 type Origins = BTreeMap<u64, BTreeSet<Option<NodeId>>>;
 
 #[derive(Default)]
-pub(super) struct Awaited([CachePadded<Mutex<Origins>>; SHARDS]);
+pub(super) struct Awaited {
+    shards: [CachePadded<Mutex<Origins>>; SHARDS],
+    /// A client has ever blocked. Until then edits need not look.
+    is_used: AtomicBool,
+}
 
 impl Awaited {
     fn shard(&self, hash: u64) -> MutexGuard<'_, Origins> {
-        self.0[hash as usize % SHARDS].lock()
+        self.shards[hash as usize % SHARDS].lock()
     }
 }
 
@@ -33,13 +40,23 @@ impl Bus {
             Decision::Done(Output::Nil | Output::NilArray | Output::Error(_)) if program.is_blocking() => {
                 self.await_keys(&program.keys, origin)
             }
-            Decision::Done(_) if !program.only_reads() => self.wake(&program.keys),
+            Decision::Done(_) if !program.only_reads() => self.wake(program.keys.iter().map(|it| &it.key)),
             _ => {}
+        }
+    }
+
+    /// This node has stored `edits` of another leader, which does not know the clients that are blocked here.
+    pub(super) fn wake_for_other_leader(&self, edits: &Accept) {
+        // A consumer that finds nothing edits its group. Those of two leaders would keep waking each other.
+        let mut receipts = edits.receipts.iter().filter(|it| !it.keys.is_empty()).peekable();
+        if receipts.peek().is_none() || receipts.any(|it| it.output != Some(Output::NilArray)) {
+            self.wake(edited_keys(edits));
         }
     }
 
     /// A blocking command of `origin` has found nothing under `keys`.
     fn await_keys(&self, keys: &[NamedKey], origin: Option<&NodeId>) {
+        self.awaited.is_used.store(true, Relaxed);
         for named in keys {
             let hash = xxh3_64(named.key.as_bytes());
             let mut awaited = self.awaited.shard(hash);
@@ -52,8 +69,11 @@ impl Bus {
     }
 
     /// An operation may have filled `keys`.
-    fn wake(&self, keys: &[NamedKey]) {
-        for key in keys.iter().map(|named| named.key.as_bytes()) {
+    fn wake<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+        if !self.awaited.is_used.load(Relaxed) {
+            return;
+        }
+        for key in keys.map(Key::as_bytes) {
             let hash = xxh3_64(key);
             let origins = self.awaited.shard(hash).remove(&hash);
             for origin in origins.into_iter().flatten() {
@@ -74,5 +94,49 @@ impl Bus {
         if is_known && self.outbox.lock().push(peer, Some(message)) {
             self.queued.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Audience, *};
+    use crate::{assembly::testing::TestNode, coordinator::RequestOptions, test_support::eventually};
+    use bytes::Bytes;
+    use shoal_proto::types::Program;
+    use std::sync::Arc;
+
+    /// The keys whose clients were woken, in order.
+    #[derive(Default)]
+    struct Woken(Mutex<Vec<Bytes>>);
+
+    impl Audience for Woken {
+        fn deliver(&self, message: &Message) -> usize {
+            self.0.lock().push(message.channel.clone());
+            0
+        }
+    }
+
+    #[tokio::test]
+    async fn an_earlier_leader_wakes_its_clients_for_a_push_but_not_for_a_read_that_finds_nothing() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let perform = async |key: &'static str, line: &'static str| {
+            let arguments = line.split(' ').map(Bytes::from).collect();
+            let program = Program { keys: vec![Key::new(key).unwrap().into()], arguments };
+            nodes[0].coordinator().perform(Arc::new(program), None, &RequestOptions::default()).await.unwrap()
+        };
+        // With the third owner away, the second has stored each edit before its answer.
+        nodes[0].unplug(nodes[2].id());
+        perform("s", "XGROUP CREATE s g $ MKSTREAM").await;
+        let (bus, woken) = (&nodes[1].coordinator().bus, Arc::new(Woken::default()));
+        bus.serve(woken.clone());
+        bus.await_keys(&["s", "q", "long"].map(|key| Key::new(key).unwrap().into()), None);
+
+        assert_eq!(perform("s", "XREADGROUP GROUP g new BLOCK 0 STREAMS s >").await, Output::NilArray);
+        perform("q", "RPUSH q x").await;
+        // Its edit is too large for a batch.
+        perform("long", format!("RPUSH long {}", "x".repeat(2 * limits::BULK_BYTES)).leak()).await;
+        perform("s", "XADD s * f x").await;
+        eventually(|| woken.0.lock().len() == 3).await;
+        assert_eq!(*woken.0.lock(), ["q", "long", "s"]);
     }
 }

@@ -13,7 +13,7 @@ use shoal_membership::ClusterView;
 use shoal_peer::batch::{
     Action, Answer, AnswersMut, Change, Held, Op, Ops, Packed as _, Phase, Touch, fence,
 };
-use shoal_proto::types::{Decision, Entry, Key, Program, Refusal, UnixMillis, Vnode, WriteAnswer};
+use shoal_proto::types::{Accept, Decision, Entry, Key, Program, Refusal, UnixMillis, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -35,13 +35,15 @@ pub(crate) struct OnFlash {
 
 impl LocalReplica {
     /// Answers the operations of a peer's batch in order. A node that does not know the time answers none: all go apart.
-    /// It refuses the phases of rounds that it does not take. Returns whether there was a write or a round.
+    /// It refuses the phases of rounds that it does not take, and tells `edited` of the edits that it stores. Returns whether there
+    /// was a write or a round.
     pub(super) fn answer_batch(
         &self,
         ops: &Ops,
         answers: &mut AnswersMut,
         leader: Option<&dyn Leads>,
         takes: impl Fn(Phase) -> bool,
+        edited: impl Fn(&Accept),
     ) -> bool {
         if !self.time.is_trusted() {
             return false;
@@ -69,7 +71,9 @@ impl LocalReplica {
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             for op in &next {
                 let answered = op.as_ref().and_then(|op| match op.action {
-                    Action::Round(..) => self.acceptor().answer_round(&view, (ops, op), &takes, now, answers),
+                    Action::Round(..) => {
+                        self.acceptor().answer_round(&view, (ops, op), &takes, &edited, now, answers)
+                    }
                     Action::Edit(program) => self.answer_edit(
                         leader?,
                         (op.vnode, ops.unpack(program)?),
@@ -77,8 +81,10 @@ impl LocalReplica {
                         (answers, &mut output),
                     ),
                     Action::Replicate(_) => {
-                        let is_stored = self.acceptor().store_edits(&view, &ops.edits(op)?, now);
-                        is_stored.then(|| answers.push(Answer::Written(WriteAnswer::default()), []))
+                        let edits = ops.edits(op).filter(|it| self.acceptor().store_edits(&view, it, now))?;
+                        edited(&edits.accept);
+                        answers.push(Answer::Written(WriteAnswer::default()), []);
+                        Some(())
                     }
                     action if action.is_write() => self.answer_write(&view, (ops, op), now, answers),
                     _ => self.answer_read(&view, (ops, op), now, answers),

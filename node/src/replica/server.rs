@@ -19,8 +19,8 @@ use shoal_peer::{
 };
 use shoal_proto::{
     types::{
-        Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer,
-        ReplicaOp, UnixMillis,
+        Accept, Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal,
+        ReplicaAnswer, ReplicaOp, UnixMillis,
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
@@ -52,6 +52,9 @@ struct Parts {
 pub(crate) trait Delivers: Send + Sync {
     /// Waits for no client.
     fn receive(&self, peer: &NodeId, batch: &MessageBatch);
+
+    /// This node has stored the `edits` of another leader.
+    fn edited(&self, edits: &Accept);
 
     /// `peer` has opened a stream.
     fn connected(&self, peer: &NodeId);
@@ -240,6 +243,7 @@ impl Parts {
     /// Answers a request for this node's copies.
     fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp) -> Result<ReplicaAnswer, (Asked, Box<Postponed>)> {
         let asked = Asked::of(&op);
+        let edits = if let ReplicaOp::Accept(edits) = &op { Some(edits.clone()) } else { None };
         let answer = match op {
             ReplicaOp::Write { key, entry, cause: Cause::Hint } => {
                 self.local.take_decided_hint(&key, stamp, &entry)
@@ -249,7 +253,14 @@ impl Parts {
                 Err(postponed) => return Err((asked, postponed)),
             },
         };
+        if let (Some(edits), ReplicaAnswer::Accepted) = (edits, &answer) {
+            self.edited(&edits);
+        }
         Ok(self.shortened(&asked, answer))
+    }
+
+    fn edited(&self, edits: &Accept) {
+        self.bus.iter().for_each(|bus| bus.edited(edits));
     }
 
     fn shortened(&self, asked: &Asked, mut answer: ReplicaAnswer) -> ReplicaAnswer {
@@ -373,12 +384,13 @@ impl Handler for Parts {
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
         let me = self.me.as_str();
+        let takes = |phase| match phase {
+            Phase::Prepare => !buggify("prepare lost", me),
+            Phase::Accept => !buggify("accept lost", me),
+            Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
+        };
         let has_changes =
-            self.local.answer_batch(ops, answers, self.leader.as_deref(), |phase| match phase {
-                Phase::Prepare => !buggify("prepare lost", me),
-                Phase::Accept => !buggify("accept lost", me),
-                Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
-            });
+            self.local.answer_batch(ops, answers, self.leader.as_deref(), takes, |edits| self.edited(edits));
         // Reads alone may be those of a backup, which would then slow down its own scans.
         if has_changes {
             self.peers.cores.count_peer_batch();

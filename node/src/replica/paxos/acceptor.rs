@@ -377,7 +377,7 @@ impl Acceptor<'_> {
 }
 
 /// The keys that a round stores.
-pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
+pub(crate) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
     accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key))
 }
 

@@ -7,16 +7,18 @@ use super::{Acceptor, FenceCheck, Promises};
 use crate::{limits, store::Loads};
 use shoal_membership::{ClusterView, hooks::buggify};
 use shoal_peer::batch::{Action, AnswersMut, Op, Ops, Phase, Rounds, Verdict};
-use shoal_proto::types::{UnixMillis, Vnode};
+use shoal_proto::types::{Accept, UnixMillis, Vnode};
 use smallvec::SmallVec;
 
 impl Acceptor<'_> {
     /// Answers an operation of a round that came in a batch. `None` if it has to go apart. What the node does not `take` is refused.
+    /// `edited` hears of the edits that it accepts.
     pub(in crate::replica) fn answer_round(
         &self,
         view: &ClusterView,
         (ops, op): (&Ops, &Op<'_>),
         takes: impl Fn(Phase) -> bool,
+        edited: impl Fn(&Accept),
         now: UnixMillis,
         answers: &mut AnswersMut,
     ) -> Option<()> {
@@ -34,7 +36,7 @@ impl Acceptor<'_> {
             if place % limits::PREFETCHED == 1 {
                 self.prefetch_rounds(rounds.heads().take(limits::PREFETCHED));
             }
-            verdicts.push(self.answer_next(view, phase, &mut rounds, takes(phase), now)?);
+            verdicts.push(self.answer_next(view, phase, &mut rounds, takes(phase), &edited, now)?);
         }
         answers.push_verdicts(&verdicts);
         Some(())
@@ -48,12 +50,17 @@ impl Acceptor<'_> {
         phase: Phase,
         rounds: &mut Rounds<'_>,
         is_taken: bool,
+        edited: impl Fn(&Accept),
         now: UnixMillis,
     ) -> Option<Verdict> {
         if phase == Phase::Accept {
             let (fence, accept, intent) = rounds.next_accept()?;
             let is_accepted = is_taken && self.accept(FenceCheck::Hash(fence), accept, intent, now).is_ok();
-            return Some(if is_accepted { Verdict::Accepted } else { Verdict::Apart });
+            if !is_accepted {
+                return Some(Verdict::Apart);
+            }
+            edited(accept);
+            return Some(Verdict::Accepted);
         }
         let ((fence, guess), is_lost) = (rounds.next_guess()?, |place| buggify(place, view.me().as_str()));
         let verdict = match is_taken {
@@ -61,6 +68,9 @@ impl Acceptor<'_> {
             true => self.witness(FenceCheck::Hash(fence), guess, now),
             false => self.refuse_guess(guess),
         };
+        if let (Verdict::Accepted, Some(accept)) = (&verdict, &guess.accept) {
+            edited(accept);
+        }
         Some(if is_lost("answer to a guess lost") { Verdict::Apart } else { verdict })
     }
 

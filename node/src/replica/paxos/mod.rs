@@ -29,7 +29,7 @@ mod transactions;
 mod unconfirmed;
 mod witness;
 
-pub(crate) use acceptor::FenceCheck;
+pub(crate) use acceptor::{FenceCheck, keys as edited_keys};
 pub(crate) use in_place::{Authority, Base};
 pub(super) use lanes::{Lanes, lane_of};
 pub(crate) use leader_lease::LeaderLease;
