@@ -34,7 +34,7 @@ pub(super) struct Evidence {
     pub(super) may_have_evicted: bool,
     /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
     pub(super) must_hold: Option<u16>,
-    /// The leader's last [void](super::round::Round::is_void) rounds. Their operations take effect only if a later round builds on them.
+    /// The leader's last [void](super::round::Round::is_void) rounds. No quorum of two or more has their receipts.
     pub(super) void: Vec<Tag>,
 }
 
