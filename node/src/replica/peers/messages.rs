@@ -17,9 +17,11 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// How often a batch looks whether its stream stands.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How often the peer is pinged while a batch lacks its answer, and how long that answer may follow the reply to a ping. A link takes
-/// as long to count a stream as silent, so an earlier ping would not have it replaced.
-const GRACE: Duration = Duration::from_millis(500);
+/// How often the peer is pinged while a batch lacks its answer. A link takes as long to count a stream as silent, so an earlier ping
+/// would not have it replaced.
+const PING_EVERY: Duration = Duration::from_millis(500);
+/// How long that answer may follow the reply to a ping. The ping may have taken a new stream, while the old one only stalls.
+const GRACE: Duration = Duration::from_secs(1);
 
 impl Peers {
     /// The members that `view` does not yet believe alive, but a new stream shows to be.
@@ -128,17 +130,19 @@ async fn await_loss(link: &Arc<Link>) {
         tokio::select! {
             biased;
             Some(reply) = pings.next() => if reply != Err(PeerError::NoReply) { break },
-            () = tokio::time::sleep(GRACE) => pings.push(link.clone().send_call(Ping, limits::PUBSUB_PATIENCE)),
+            () = tokio::time::sleep(PING_EVERY) => pings.push(link.clone().send_call(Ping, limits::PUBSUB_PATIENCE)),
         }
     }
-    // The ping may have taken a new stream. A peer that wakes from a pause still answers on the old one.
     tokio::time::sleep(GRACE).await;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::assembly::testing::{TestNode, VNODES};
+    use crate::{
+        assembly::testing::{TestNode, VNODES},
+        test_support::eventually,
+    };
     use shoal_peer::{
         Handler, Received,
         batch::{AnswersMut, Ops},
@@ -178,17 +182,19 @@ mod tests {
         });
         nodes[0].start();
         let (peers, target) = (nodes[0].peers(), nodes[1].id());
+        eventually(|| peers.links().len() == 2).await;
         let busy = async {
             loop {
                 let _ = peers.ask(target, Ping, limits::PUBSUB_PATIENCE).await;
             }
         };
         let batch = MessageBatch { sequence: (1, 1), events: EventClasses::default(), messages: Vec::new() };
-        let deadline = Instant::now() + limits::PUBSUB_PATIENCE;
+        let began = Instant::now();
         tokio::select! {
             biased;
-            has_arrived = peers.publish(target, batch) => assert!(!has_arrived && Instant::now() < deadline),
+            has_arrived = peers.publish(target, batch) => assert!(!has_arrived),
             () = busy => {}
         }
+        assert!((GRACE..limits::PUBSUB_PATIENCE).contains(&began.elapsed()), "{:?}", began.elapsed());
     }
 }
