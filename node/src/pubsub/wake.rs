@@ -1,6 +1,8 @@
 //! Wakes blocked clients. A key's leader decides both the pop that finds nothing and the push that follows, so no push falls
-//! between a client's attempt and its waiting. Nodes hear of a new leader one after the other, so the old one also wakes its clients
-//! when it stores an edit of the new one. Messages get lost, so the client's node also checks the owners' copies for changes.
+//! between a client's attempt and its waiting.
+//!
+//! Nodes hear of a new leader one after the other. So an earlier leader that is still an owner also wakes its clients when it stores
+//! an edit of the new one. That does not cover every case, and messages get lost, so the client's node also checks the owners' copies.
 
 use super::Bus;
 use crate::{limits, mutant, replica::edited_keys};
@@ -11,25 +13,61 @@ use shoal_proto::types::{Accept, Decision, Key, Message, MessageKind, NamedKey, 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
 };
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Every edit looks into one.
 const SHARDS: usize = 32;
 
-/// Hashes of the keys that this node has led, each with the nodes whose clients are blocked on it. `None` is this node.
-type Origins = BTreeMap<u64, BTreeSet<Option<NodeId>>>;
+/// The shortest and the longest pause between two wake-ups for another leader's edits of a key. It doubles while they keep coming:
+/// two leaders may last as long as a link is broken, and each attempt at one outbids the rounds of the other.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+/// For how many keys a node remembers such a wake-up. Forgetting one costs an attempt.
+const PAUSED_KEYS: usize = 16 * 1024;
+
+/// The nodes whose clients are blocked on a key. `None` is this node.
+type Origins = BTreeSet<Option<NodeId>>;
+
+/// Keys that this node has led, by their hashes.
+#[derive(Default)]
+struct Shard {
+    origins: BTreeMap<u64, Origins>,
+    /// When an edit of another leader has last woken their clients, and the pause until the next may.
+    woken_by_other: BTreeMap<u64, (Instant, Duration)>,
+}
 
 #[derive(Default)]
 pub(super) struct Awaited {
-    shards: [CachePadded<Mutex<Origins>>; SHARDS],
+    shards: [CachePadded<Mutex<Shard>>; SHARDS],
     /// A client has ever blocked. Until then edits need not look.
     is_used: AtomicBool,
 }
 
 impl Awaited {
-    fn shard(&self, hash: u64) -> MutexGuard<'_, Origins> {
+    fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
         self.shards[hash as usize % SHARDS].lock()
+    }
+}
+
+impl Shard {
+    fn take(&mut self, hash: u64) -> Option<Origins> {
+        self.origins.remove(&hash)
+    }
+
+    fn take_for_other_leader(&mut self, hash: u64, now: impl FnOnce() -> Instant) -> Option<Origins> {
+        let now = self.origins.contains_key(&hash).then(now)?;
+        let pause = match self.woken_by_other.get(&hash).copied() {
+            Some((last, pause)) if now < last + pause => return None,
+            Some((last, pause)) if now < last + 2 * pause => PAUSES.1.min(2 * pause),
+            _ => PAUSES.0,
+        };
+        if self.woken_by_other.len() >= PAUSED_KEYS / SHARDS {
+            self.woken_by_other.clear();
+        }
+        self.woken_by_other.insert(hash, (now, pause));
+        self.take(hash)
     }
 }
 
@@ -40,7 +78,9 @@ impl Bus {
             Decision::Done(Output::Nil | Output::NilArray | Output::Error(_)) if program.is_blocking() => {
                 self.await_keys(&program.keys, origin)
             }
-            Decision::Done(_) if !program.only_reads() => self.wake(program.keys.iter().map(|it| &it.key)),
+            Decision::Done(_) if !program.only_reads() => {
+                self.wake(program.keys.iter().map(|it| &it.key), Shard::take)
+            }
             _ => {}
         }
     }
@@ -50,7 +90,7 @@ impl Bus {
         // A consumer that finds nothing edits its group. Those of two leaders would keep waking each other.
         let mut receipts = edits.receipts.iter().filter(|it| !it.keys.is_empty()).peekable();
         if receipts.peek().is_none() || receipts.any(|it| it.output != Some(Output::NilArray)) {
-            self.wake(edited_keys(edits));
+            self.wake(edited_keys(edits), |shard, hash| shard.take_for_other_leader(hash, Instant::now));
         }
     }
 
@@ -59,7 +99,7 @@ impl Bus {
         self.awaited.is_used.store(true, Relaxed);
         for named in keys {
             let hash = xxh3_64(named.key.as_bytes());
-            let mut awaited = self.awaited.shard(hash);
+            let awaited = &mut self.awaited.shard(hash).origins;
             if awaited.len() >= limits::AWAITED_KEYS / SHARDS {
                 // Clients that still wait are woken by that check.
                 awaited.clear();
@@ -68,14 +108,18 @@ impl Bus {
         }
     }
 
-    /// An operation may have filled `keys`.
-    fn wake<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+    /// An operation may have filled `keys`. `take` gives the nodes that are told of each.
+    fn wake<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a Key>,
+        take: impl Fn(&mut Shard, u64) -> Option<Origins>,
+    ) {
         if !self.awaited.is_used.load(Relaxed) {
             return;
         }
         for key in keys.map(Key::as_bytes) {
             let hash = xxh3_64(key);
-            let origins = self.awaited.shard(hash).remove(&hash);
+            let origins = take(&mut self.awaited.shard(hash), hash);
             for origin in origins.into_iter().flatten() {
                 self.tell(origin.as_ref(), &Message::new(MessageKind::WakeUp, key, b""));
             }
@@ -114,6 +158,19 @@ mod tests {
             self.0.lock().push(message.channel.clone());
             0
         }
+    }
+
+    #[test]
+    fn another_leader_wakes_the_clients_of_a_key_ever_less_often_until_its_edits_stop() {
+        let (mut shard, start) = (Shard::default(), Instant::now());
+        let mut wakes = |hash, millis| {
+            shard.origins.entry(hash).or_default().insert(None);
+            shard.take_for_other_leader(hash, || start + Duration::from_millis(millis)).is_some()
+        };
+        let woken = Vec::from_iter((0..5_000).chain(20_000..21_000).filter(|millis| wakes(1, *millis)));
+        assert_eq!(woken, [0, 500, 1_500, 3_500, 20_000, 20_500]);
+        assert!(wakes(2, 21_000), "each key has its own pause");
+        assert!(shard.take(1).is_some(), "this node's own rounds still wake them");
     }
 
     #[tokio::test]
