@@ -21,11 +21,12 @@ use crate::{
     judges::{Event, Run},
     nemesis,
     plan::{Load, Part, Plan},
-    snapshot::Snapshot,
+    snapshot::{Agreed, Snapshot},
     workload::{self, Loads, machine},
     world::{Phase, World},
 };
 use futures::future::{join, join_all};
+use shoal_proto::types::Tag;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -125,8 +126,13 @@ impl Phases {
         if !world.options.rounds_alone {
             _ = machine(world.options.clients + 1).spawn(workload::read_all_owners(world.clone())).await;
         }
+        let healed = world.cluster.fastest_time(at_heal.at);
+        let covers_all = |it: &Agreed| Tag::from_bits(it.settled).is_some_and(|tag| tag.millis() > healed);
+        let is_settled = |now: &Snapshot| now.agreed.values().flatten().all(|(_, it)| covers_all(it));
         let agreement = async || {
-            let is_done = |now: Snapshot| (evicts || now.agrees()) && now.has_settled_beyond(&at_heal);
+            // Owners that evict may never hold the same. They have repaired each other once they have settled all writes.
+            let is_repaired = |now: &Snapshot| now.agrees() || (evicts && is_settled(now));
+            let is_done = |now: Snapshot| is_repaired(&now) && now.has_settled_beyond(&at_heal);
             while !is_done(snapshot()) {
                 sleep(CONVERGENCE_POLL).await;
             }

@@ -4,6 +4,7 @@ use super::{Cluster, RecordNumber};
 use crate::{
     content::KeyId,
     evidence::{OwnerGroups, Peak},
+    history::SimTime,
     journal::Journal,
     options::Options,
     snapshot::{Agreed, Snapshot},
@@ -56,12 +57,16 @@ impl Cluster {
         self.record_of(node).is_some_and(is_member) && !self.newest_record(0).is_some_and(is_member)
     }
 
+    /// What the fastest clock may read `at` that moment.
+    pub(crate) fn fastest_time(&self, at: SimTime) -> UnixMillis {
+        UnixMillis(self.epoch.0 + at.plus(Options::CLOCK_BOUND).0 / 1_000)
+    }
+
     /// The stores of all nodes that are up, judged by the fastest clock.
     pub(crate) fn snapshot(&self, journal: &Journal) -> Snapshot {
         let at = journal.now();
-        let fastest = UnixMillis(self.epoch.0 + at.plus(Options::CLOCK_BOUND).0 / 1_000);
         let stores = self.running().map(|(node, running)| (node, running.dump()));
-        Snapshot { agreed: self.agreed(), ..Snapshot::new(at, fastest, stores, self.owners()) }
+        Snapshot { agreed: self.agreed(), ..Snapshot::new(at, self.fastest_time(at), stores, self.owners()) }
     }
 
     /// What every node that is up, and votes, knows to be agreed of the vnodes it owns. Who has yet to hear of the newest
