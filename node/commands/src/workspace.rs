@@ -98,6 +98,9 @@ pub struct Workspace<'a> {
     /// The newest change of any key in the vnode that has left no trace.
     #[doc(hidden)]
     pub dropped: Option<Tag>,
+    /// The tag of the version that a round has found under the first key. Edits keep it.
+    #[doc(hidden)]
+    pub first_tag: Option<Tag>,
     /// Commands add keyspace events to the effects.
     #[doc(hidden)]
     pub raises_events: bool,
@@ -137,6 +140,7 @@ impl<'a> Workspace<'a> {
             subscribers: None,
             demand: Demand::default(),
             dropped: None,
+            first_tag: None,
             raises_events: false,
             changes: Vec::new(),
         }

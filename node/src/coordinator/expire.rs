@@ -113,11 +113,13 @@ impl Coordinator {
 
     /// What the `output` of [`Expire::program`] means after a `read`.
     pub(super) fn touched(&self, output: Output, read: Outcome) -> (Written, Option<Value>) {
+        // A write may have come between the read and the round.
+        let tag = touch::changed_tag(&output).or(read.tag);
         let (existed, expires_at, value, revision) = match touch::Touched::of(output) {
             Some(it) => (it.is_changed, it.expires_at, Some(it.value), it.revision),
             None => (false, None, None, None),
         };
-        let outcome = Outcome { expires_at, revision, ttl: self.ttl(expires_at), ..read };
+        let outcome = Outcome { tag, expires_at, revision, ttl: self.ttl(expires_at), ..read };
         (Written { outcome, existed }, value)
     }
 }
@@ -152,6 +154,7 @@ fn following(held: Version) -> Option<(Tag, u16)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{assembly::testing::TestNode, limits};
     use proptest::prelude::*;
     use shoal_membership::HybridClock;
     use shoal_proto::types::{Entry, UnixMillis, WriterId};
@@ -171,6 +174,25 @@ mod tests {
     fn changed(held: &Entry, expires_at: Option<UnixMillis>, stamp: Tag) -> Entry {
         let (tag, touch) = following(held.version()).unwrap();
         Entry::live(tag, touch, expires_at, held.value().unwrap().clone()).touched_at(stamp)
+    }
+
+    #[tokio::test]
+    async fn an_atomic_change_tells_the_tag_of_a_write_that_came_after_its_read() {
+        let (node, key, options) =
+            (TestNode::cluster(3, 3).await, Key::new("k").unwrap(), RequestOptions::default());
+        let (coordinator, deadline) = (node[0].coordinator(), Instant::now() + limits::REQUEST_TIMEOUT);
+        let set = async || {
+            coordinator
+                .set(key.clone(), Value::new("v").unwrap(), Expiry::Never, &options)
+                .await
+                .unwrap()
+                .outcome
+        };
+        let (read, written) = (set().await, set().await);
+        let expire = Expire { expiry: Expiry::At(UnixMillis::MAX), condition: None, reads: false };
+        let (changed, _) =
+            coordinator.expire_atomically(key, expire, read, (&options, deadline)).await.unwrap();
+        assert_eq!((changed.existed, changed.outcome.tag), (true, written.tag));
     }
 
     proptest! {

@@ -237,6 +237,7 @@ impl Draft<'_> {
         workspace.subscribers = subscribers.as_deref();
         workspace.databases = databases;
         workspace.dropped = self.circumstances.dropped;
+        workspace.first_tag = found.first().and_then(|(base, _)| Some(base.entry.as_ref()?.rank().tag));
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
             _ if program.is_read() => Decision::Read(None),
