@@ -16,6 +16,7 @@ use super::{
     round::{Decided, Failure, Message, Round, Step, setback},
     sync,
     unpublished::Unpublished,
+    void::VoidRounds,
 };
 use crate::{
     coordinator::{
@@ -62,8 +63,6 @@ const TURN: Duration = Duration::from_millis(4);
 
 /// Guesses that further ones may still join. Each new guess is compared with all of them.
 const OPEN_GUESSES: usize = 16;
-/// Void rounds that it remembers for each vnode. Flushes may interrupt an operation several times in a row.
-const VOID_ROUNDS: usize = 4;
 
 /// The rounds in flight, and the buffers of a turn.
 pub(super) struct Driver {
@@ -88,8 +87,7 @@ pub(super) struct Driver {
     flights: Vec<Option<Box<Flight>>>,
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
-    /// The last [void](Round::is_void) rounds of each vnode that an owner may hold, the newest first.
-    void: BTreeMap<Vnode, Vec<Tag>>,
+    void: VoidRounds,
     unpublished: Unpublished,
     ended: Vec<(Operations, Result<Decided, Decisions>)>,
     answered: Vec<Batch>,
@@ -116,7 +114,7 @@ impl Driver {
             open: VecDeque::new(),
             flights: Vec::new(),
             failed: BTreeMap::new(),
-            void: BTreeMap::new(),
+            void: VoidRounds::default(),
             unpublished: Unpublished::default(),
             ended: Vec::new(),
             answered: Vec::new(),
@@ -370,10 +368,8 @@ impl Driver {
         self.conclude(&round, false);
         if failure.maybe {
             self.unpublished.keep(round.terms.vnode, round.take_effects());
-            if round.is_void() {
-                let void = self.void.entry(round.terms.vnode).or_default();
-                void.truncate(VOID_ROUNDS - 1);
-                void.insert(0, round.terms.ballot.tag);
+            if let Some(holders) = round.possible_holders() {
+                self.void.note((round.terms.vnode, round.terms.ballot.tag), &round.terms.goal, holders);
             }
         }
         let failures = round.failures(failure, operations.count);
@@ -577,7 +573,8 @@ impl Driver {
         let mut prepare = Prepare { vnode, ballot, keys: unknown, operations: ids, issued };
         let repeats: Vec<_> = operations.clone().filter(|it| it.number.is_repeat).cloned().collect();
         let (has_regions, owners) = (regions.get().is_some(), terms.goal.targets.len());
-        let void = self.void.get(&vnode).filter(|_| !repeats.is_empty()).cloned().unwrap_or_default();
+        self.void.begin(vnode, &terms.goal);
+        let void = if repeats.is_empty() { Vec::new() } else { self.void.of(vnode) };
         let evidence = |goal, own, writers| Evidence {
             ballot,
             keys,

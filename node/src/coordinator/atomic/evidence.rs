@@ -34,7 +34,7 @@ pub(super) struct Evidence {
     pub(super) may_have_evicted: bool,
     /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
     pub(super) must_hold: Option<u16>,
-    /// The leader's last [void](super::round::Round::is_void) rounds. No quorum of two or more has their receipts.
+    /// The leader's last [void](super::void) rounds. Their operations take effect only if a later round builds on them.
     pub(super) void: Vec<Tag>,
 }
 
@@ -230,9 +230,7 @@ impl Evidence {
             return Some(Decision::Failed { why: Setback::Interrupted, maybe: true });
         }
         let ballots = self.receipts().filter(is_its).map(|(ballot, _)| *ballot);
-        // The one owner that holds a void round may have become a quorum.
-        let needs_two = self.goal.quorums.iter().all(|(_, required)| *required > 1);
-        let mut undecided = ballots.filter(|ballot| !(needs_two && self.void.contains(ballot)));
+        let mut undecided = ballots.filter(|ballot| !self.void.contains(ballot));
         let lacks = |owner, ballot| receipts_of(owner).all(|(other, _)| *other != ballot);
         let votes = |owner| self.promise(owner).is_some_and(|it| it.votes);
         if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon) {

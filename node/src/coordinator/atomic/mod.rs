@@ -27,8 +27,7 @@
 //! - **Guesses:** A repeat is never guessed. A silent witness is joined by the other owner. A witness's receipt does not prove
 //!   that the leader has accepted.
 //! - **Void rounds:** A flush or a write may replace an edit that one owner has accepted. While another owner is away, its receipt
-//!   leaves the operation in doubt, unless the leader knows that at most one owner has accepted the round. That counts only
-//!   while each quorum needs two.
+//!   leaves the operation in doubt, unless the leader knows that the round has reached fewer owners than any quorum needs.
 //! - **Shared rounds:** The guesses that one lane begins in a turn share their state and messages if they have the same owners
 //!   and witnesses. Each vnode keeps its own promises and receipts. Once an owner answers them differently, each goes on alone.
 //! - **Dropped tombstones:** A ballot has a *floor*, the largest `settled` that the leader knows. No edit has a smaller tag, and
@@ -73,6 +72,7 @@ mod undo_log;
 mod unheard;
 mod unpublished;
 mod vnode_locks;
+mod void;
 
 pub(crate) use each::AtomicRequest;
 pub(super) use forward::leaders;

@@ -179,17 +179,15 @@ impl Round {
         self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
     }
 
-    /// Whether it has failed, and at most one owner can ever have its receipts. Only its leader knows that of owners that are away.
-    ///
-    /// Two owners may be too few now, and a quorum once the owners have changed. A round then takes their edit for decided, and
-    /// carries none of its receipts.
-    pub(super) fn is_void(&self) -> bool {
+    /// How many owners may ever have the receipts of a round that has failed. `None` for a transaction, which others may finish.
+    pub(super) fn possible_holders(&self) -> Option<usize> {
         let Self { terms, phase, .. } = self;
         // A guess reaches a dead owner only after its leader has accepted.
         let is_passed_over = |owner| self.is_abandoned() && terms.dead.contains(&owner);
         let holders =
             terms.goal.targets.iter().filter(|it| !phase.missed.contains(it) && !is_passed_over(**it));
-        !self.is_transaction() && (holders.count() <= 1 || mutant::active("void_every_failed_round"))
+        let count = if mutant::active("void_every_failed_round") { 0 } else { holders.count() };
+        (!self.is_transaction()).then_some(count)
     }
 
     /// What its `failure` means for each of `count` operations. One that it has not run is not in doubt, and can be numbered anew.

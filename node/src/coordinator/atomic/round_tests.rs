@@ -333,32 +333,24 @@ fn no_operation_runs_while_a_transaction_may_be_unfinished() {
 }
 
 #[test]
-fn a_failed_round_is_void_only_if_no_two_owners_can_have_accepted_it() {
+fn a_failed_round_counts_every_owner_that_may_have_accepted_it() {
     const FENCED: RoundResult = Ok(RoundAnswer::Refused(Refusal::Behind { epoch: 1, phase: 3 }));
-    for (lost, is_void) in [(ReplicaError::Unreachable, true), (ReplicaError::Disconnected, false)] {
+    for (lost, holders) in [(ReplicaError::Unreachable, 1), (ReplicaError::Disconnected, 2)] {
         let mut play = Play::two_phases();
         play.steps();
         play.hear(B, Ok(RoundAnswer::Promise(promise())));
         play.hear(C, Err(lost));
-        assert_eq!((play.hear(B, FENCED), play.0.is_void()), ("Interrupted, maybe: true".into(), is_void));
-    }
-    // D takes the place of C. Once it has, A and D are a quorum.
-    for (answer, is_void) in [(FENCED, true), (ACCEPTED, false)] {
-        let (mut play, d) = (Play::two_phases(), 3);
-        play.0.terms.goal.require(&[A, B, d], 2);
-        play.steps();
-        play.hear(B, Ok(RoundAnswer::Promise(promise())));
-        play.hear(d, answer);
-        play.hear(C, FENCED);
-        assert_eq!((play.hear(B, FENCED), play.0.is_void()), ("Interrupted, maybe: true".into(), is_void));
+        assert_eq!(play.hear(B, FENCED), "Interrupted, maybe: true");
+        assert_eq!(play.0.possible_holders(), Some(holders));
     }
     // The other witness may hold a guess, unless it is dead.
-    for (dead, is_void) in [(&[C][..], true), (&[], false)] {
+    for (dead, holders) in [(&[C][..], 1), (&[], 2)] {
         let mut play = Play::guess(&[]);
         play.0.terms.dead = dead.into();
         play.steps();
         play.0.hear(B, ACCEPTED, play.1);
         assert!(matches!(play.0.next(play.1), Some(Step::Send(A, _))));
-        assert_eq!((play.hear(A, FENCED), play.0.is_void()), ("Interrupted, maybe: true".into(), is_void));
+        assert_eq!(play.hear(A, FENCED), "Interrupted, maybe: true");
+        assert_eq!(play.0.possible_holders(), Some(holders));
     }
 }

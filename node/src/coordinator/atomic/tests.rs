@@ -270,15 +270,6 @@ fn an_operation_of_a_void_round_runs_again_unless_the_round_builds_on_it() {
 }
 
 #[test]
-fn a_void_round_stays_in_doubt_if_its_holder_has_been_the_sole_owner() {
-    let promises = [with_receipt(holding(&edit(20, 70, "8")), &["a"]), Promise { votes: false, ..empty() }];
-    let mut goal = Goal::all(&[0]);
-    goal.require(&[0, 1], 2);
-    let evidence = Evidence { goal, void: vec![tag(60)], ..evidence(&promises) };
-    assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions.to_vec(), [UNKNOWN]);
-}
-
-#[test]
 fn receipts_of_two_rounds_at_two_owners_are_no_quorum() {
     let first = with_receipt(empty(), &["a"]);
     let second = Promise { receipts: vec![(tag(70), first.receipts[0].1.clone())], ..empty() };
