@@ -1,7 +1,7 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
 //! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
 //! `returned` those that were away, `declined` those that had no room, and `resumed` checks a snapshot. `awaited` keeps room,
-//! `stalled` waits for it, and `journal` logs.
+//! `stalled` waits for it, `dial_back` waits for the calls of the other members, and `journal` logs.
 //!
 //! Before the node accepts a write, it takes over the co-owners' `sealed` and `settled`. It takes over `confirmed` only from
 //! co-owners that it copies: an owner that was not asked may settle, under the old generation, what all had confirmed.
@@ -20,6 +20,7 @@ mod catch_up;
 mod copy;
 mod decide;
 mod declined;
+mod dial_back;
 mod journal;
 mod resumed;
 mod returned;
@@ -41,6 +42,7 @@ use crate::{
 use awaited::Awaited;
 use catch_up::CatchUp;
 use copy::{Base, Copied, Job};
+use dial_back::DialBack;
 use futures::{StreamExt as _, stream};
 use journal::Journal;
 use resumed::Resumed;
@@ -50,6 +52,7 @@ use shoal_proto::types::{NodeId, RebuildState, RebuildStates, ReplicaAnswer, Rep
 use source::Source;
 use stalled::{Refused, Stalled};
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
@@ -106,6 +109,7 @@ pub struct Rebuild {
     resumed: Resumed,
     awaited: Awaited,
     stalled: Stalled,
+    dial_back: DialBack,
     journal: Journal,
 }
 
@@ -135,6 +139,7 @@ impl Rebuild {
             resumed: Resumed::default(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
+            dial_back: DialBack::default(),
             journal: Journal::default(),
         }
     }
@@ -173,12 +178,15 @@ impl Rebuild {
             if !is_first_incarnation(&view, self.cluster.me().generation) {
                 self.journal.write(left, view.held_vnodes().len(), &self.metrics);
             }
-            self.cluster.set_ready(view.record().is_some() && can_be_read && missed.is_empty());
+            let has_data = view.record().is_some() && can_be_read && missed.is_empty();
+            let awaits_calls = has_data && !self.is_dialled_back(&view);
+            self.cluster.set_ready(has_data && !awaits_calls);
             if left == 0 {
                 tokio::select! {
                     biased;
                     changed = views.changed() => if changed.is_err() { return },
                     () = self.declined.due(&self.replicas.local) => Box::pin(self.fetch_declined(&view)).await,
+                    () = tokio::time::sleep(RETRY), if awaits_calls => {}
                     () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
                 (self.window, self.warmed) = (PageWindow::new().into(), BTreeSet::new());
@@ -186,6 +194,16 @@ impl Rebuild {
                 tokio::time::sleep(RETRY).await;
             }
         }
+    }
+
+    fn is_dialled_back(&mut self, view: &ClusterView) -> bool {
+        let peers = &self.replicas.peers;
+        let callers = LazyCell::new(|| peers.callers());
+        self.dial_back.is_over(
+            view,
+            |member| peers.is_up(member) && !callers.contains(member),
+            Instant::now(),
+        )
     }
 
     /// Works on the vnodes that do not wait for room. Returns whether any came further.

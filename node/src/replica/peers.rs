@@ -21,7 +21,7 @@ use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Handshakes, Link, LinkParts, message::GetPauses};
+use shoal_peer::{Handshakes, InboundLinks, Link, LinkParts, message::GetPauses};
 use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
@@ -67,6 +67,8 @@ pub struct Peers {
     pub(super) transfers: Transfers,
     /// Itself, and the copies from and to which it transfers long collections.
     replicas: OnceLock<(Weak<Self>, Weak<LocalReplica>)>,
+    /// The streams that peers have opened to this node, once it serves them.
+    pub(super) inbound: OnceLock<Arc<InboundLinks>>,
     cluster: Arc<Cluster>,
     parts: LinkParts,
     env: Env,
@@ -94,6 +96,7 @@ impl Peers {
             gateways: RwLock::default(),
             transfers: Transfers::default(),
             replicas: OnceLock::new(),
+            inbound: OnceLock::new(),
             cluster,
             parts,
             env,
@@ -215,6 +218,11 @@ impl Peers {
         if let Some(peer) = self.peers.read().get(target) {
             peer.links.all().for_each(|link| link.call());
         }
+    }
+
+    /// The nodes that have a stream to this one.
+    pub(crate) fn callers(&self) -> BTreeSet<NodeId> {
+        self.inbound.get().into_iter().flat_map(|links| links.list()).map(|link| link.node).collect()
     }
 
     /// Whether operations for `target` would be sent.

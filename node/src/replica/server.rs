@@ -98,6 +98,7 @@ impl ReplicaService {
         shutdown: CancellationToken,
     ) -> Self {
         peers.transfer_from(&local);
+        peers.inbound.get_or_init(|| inbound.clone());
         let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
         let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
         Self { server, parts: Parts { me, local, peers, leader: None, bus: None, coordinator: None } }

@@ -10,9 +10,12 @@ use crate::{
     },
 };
 use shoal_node::coordinator::RequestOptions;
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
 };
 
 /// So many `members`, and gateways up to four nodes. The last tells of a gRPC port on which nobody listens.
@@ -46,7 +49,8 @@ async fn it_cannot_join_and_learns_why() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_check_counts_such_a_member_not_even_its_own() {
-    let mut cluster = start(4).await;
+    let (began, mut cluster) = (Instant::now(), start(4).await);
+    assert!(began.elapsed() >= Duration::from_secs(5), "it was ready without waiting to be dialled");
     notices(&cluster, 0, "cannot dial its gRPC port: connect: ").await;
     notices(&cluster, 3, "cannot be dialled by").await;
     diagnosed(cluster.nodes[0].config.listen.grpc, "cannot dial its gRPC port", "advertise_grpc").await;

@@ -1,0 +1,59 @@
+//! Pure: keeps a member that has just started from being ready until the others have dialled it.
+//!
+//! It may have a new address, which reaches them one after the other. A member that has dialled it would call itself safe to stop,
+//! and leave one that has not without a quorum.
+
+use shoal_membership::ClusterView;
+use shoal_proto::types::NodeId;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A member that takes longer may be behind a firewall. It complains by then, so the checks know of it.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) enum DialBack {
+    #[default]
+    Unbegun,
+    Until(Instant),
+    Over,
+}
+
+impl DialBack {
+    /// Whether a node that has its data may be ready at `now`. `is_awaited` says whether a member runs, and has no stream to it.
+    pub(super) fn is_over(
+        &mut self,
+        view: &ClusterView,
+        is_awaited: impl Fn(&NodeId) -> bool,
+        now: Instant,
+    ) -> bool {
+        let deadline = match *self {
+            Self::Unbegun => now + PATIENCE,
+            Self::Until(deadline) => deadline,
+            Self::Over => return true,
+        };
+        let mut others = view.members().iter().map(|it| &it.node_id).filter(|it| *it != view.me());
+        let waits = view.my_index().is_some() && now < deadline && others.any(is_awaited);
+        *self = if waits { Self::Until(deadline) } else { Self::Over };
+        !waits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{cluster_of, node_id};
+
+    #[test]
+    fn a_member_waits_once_until_the_others_have_dialled_it_or_its_patience_ends() {
+        let (view, start) = (cluster_of(3, 3, 8).view(), Instant::now());
+        let outcomes = |looks: [(usize, Duration); 3]| {
+            let mut wait = DialBack::default();
+            looks.map(|(awaited, after)| wait.is_over(&view, |it| *it == node_id(awaited), start + after))
+        };
+        let (now, soon) = (Duration::ZERO, PATIENCE / 2);
+        assert_eq!(outcomes([(2, now), (2, soon), (2, PATIENCE)]), [false, false, true]);
+        // Node 0 is this one.
+        assert_eq!(outcomes([(2, now), (0, soon), (1, soon)]), [false, true, true]);
+    }
+}
