@@ -6,7 +6,6 @@
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// A member that takes longer may be behind a firewall. It complains by then, so the checks know of it.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -15,17 +14,18 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) enum DialBack {
     #[default]
     Unbegun,
-    Until(Instant),
+    Until(Duration),
     Over,
 }
 
 impl DialBack {
-    /// Whether a node that has its data may be ready at `now`. `is_awaited` says whether a member runs, and has no stream to it.
+    /// Whether a node that has its data may be ready at `now`, which counts from its start.
+    /// `is_awaited` says whether a member runs, and has no stream to it.
     pub(super) fn is_over(
         &mut self,
         view: &ClusterView,
         is_awaited: impl Fn(&NodeId) -> bool,
-        now: Instant,
+        now: Duration,
     ) -> bool {
         let deadline = match *self {
             Self::Unbegun => now + PATIENCE,
@@ -46,10 +46,10 @@ mod tests {
 
     #[test]
     fn a_member_waits_once_until_the_others_have_dialled_it_or_its_patience_ends() {
-        let (view, start) = (cluster_of(3, 3, 8).view(), Instant::now());
+        let view = cluster_of(3, 3, 8).view();
         let outcomes = |looks: [(usize, Duration); 3]| {
             let mut wait = DialBack::default();
-            looks.map(|(awaited, after)| wait.is_over(&view, |it| *it == node_id(awaited), start + after))
+            looks.map(|(awaited, after)| wait.is_over(&view, |it| *it == node_id(awaited), after))
         };
         let (now, soon) = (Duration::ZERO, PATIENCE / 2);
         assert_eq!(outcomes([(2, now), (2, soon), (2, PATIENCE)]), [false, false, true]);

@@ -109,6 +109,7 @@ pub struct Rebuild {
     resumed: Resumed,
     awaited: Awaited,
     stalled: Stalled,
+    began: Instant,
     dial_back: DialBack,
     journal: Journal,
 }
@@ -139,6 +140,7 @@ impl Rebuild {
             resumed: Resumed::default(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
+            began: Instant::now(),
             dial_back: DialBack::default(),
             journal: Journal::default(),
         }
@@ -202,7 +204,7 @@ impl Rebuild {
         self.dial_back.is_over(
             view,
             |member| peers.is_up(member) && !callers.contains(member),
-            Instant::now(),
+            self.began.elapsed(),
         )
     }
 
