@@ -134,7 +134,11 @@ impl World {
         if let Some(machine) = self.cluster.nodes().into_iter().find(|it| self.cluster.id(*it) == *node) {
             self.fault_begins(&[machine]);
             self.cluster.tenant(machine).note_absence();
-            self.cluster.up().into_iter().for_each(|any| self.cluster.apply(Step::BreakStreams(any)));
+            // Only its own streams end. Under packet loss, those between others might not open again, as in a second fault.
+            for (_, running) in self.cluster.running() {
+                running.unplug([node.clone()].into());
+                running.unplug([].into());
+            }
         }
     }
 
