@@ -15,8 +15,9 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// So many `members`, and gateways up to four nodes. The last tells of a gRPC port on which nobody listens.
 async fn start(members: usize) -> TestCluster {
