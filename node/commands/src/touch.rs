@@ -6,9 +6,6 @@ use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value};
 use std::ops::RangeInclusive;
 
 const NAME: &str = "SHOAL.TOUCH";
-/// The output begins with the tag of the changed version, or with 0 if there is none. Edits in place and leaders before 0.1.5
-/// answer with this in place of the tag.
-const UNTOLD_TAG: i64 = 1;
 
 pub(crate) const COMMANDS: &[Command] = &[Command::internal(NAME, 6, Event::EXPIRY, touch)];
 
@@ -67,7 +64,7 @@ impl Touched {
 pub fn changed_tag(output: &Output) -> Option<Tag> {
     let Output::Array(parts) = output else { return None };
     let Some(Output::Integer(changed)) = parts.first() else { return None };
-    Tag::from_bits(changed.cast_unsigned()).filter(|_| *changed != UNTOLD_TAG)
+    Tag::from_bits(changed.cast_unsigned().checked_sub(1)?)
 }
 
 /// `SHOAL.TOUCH key rank lowest highest reads`
@@ -87,9 +84,10 @@ fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
     }
     let (value, revision) =
         if number(5)? == 0 { Default::default() } else { (value, workspace.revision(key)?) };
-    let tag = workspace.first_tag.map_or(UNTOLD_TAG, |tag| tag.to_bits().cast_signed());
+    // 0 says that nothing has changed. Edits in place and leaders before 0.1.5 answer 1, and so tell no tag.
+    let changed = workspace.first_tag.map_or(0, Tag::to_bits).saturating_add(1).cast_signed();
     Ok(Output::Array(vec![
-        Output::Integer(if is_changed { tag } else { 0 }),
+        Output::Integer(if is_changed { changed } else { 0 }),
         Output::Integer(rank(expires_at)),
         Output::Bulk(value.into_bytes()),
         Output::Integer(revision.map_or(0, Tag::to_bits).cast_signed()),

@@ -98,7 +98,7 @@ pub struct Workspace<'a> {
     /// The newest change of any key in the vnode that has left no trace.
     #[doc(hidden)]
     pub dropped: Option<Tag>,
-    /// The tag of the version that a round has found under the first key. Edits keep it.
+    /// The tag of the value that a round has found or created under the first key.
     #[doc(hidden)]
     pub first_tag: Option<Tag>,
     /// Commands add keyspace events to the effects.

@@ -82,6 +82,7 @@ pub(super) struct Proposal {
 struct Draft<'a> {
     evidence: &'a Evidence,
     circumstances: Circumstances,
+    flush_of: &'a dyn Fn(&Key) -> Option<Tag>,
     /// Parallel to the round's keys; `None` until an operation has used the key.
     keys: SmallVec<[Option<(Base, Cell)>; 1]>,
     /// At least the bytes of all entries and outputs so far.
@@ -110,6 +111,7 @@ pub(super) fn propose<'a>(
     let mut draft = Draft {
         evidence,
         circumstances,
+        flush_of: &flush_of,
         keys,
         bytes: 0,
         receipts: Vec::new(),
@@ -237,7 +239,7 @@ impl Draft<'_> {
         workspace.subscribers = subscribers.as_deref();
         workspace.databases = databases;
         workspace.dropped = self.circumstances.dropped;
-        workspace.first_tag = found.first().and_then(|(base, _)| Some(base.entry.as_ref()?.rank().tag));
+        workspace.first_tag = program.keys.first().and_then(|named| self.tag(&named.key, &found[0]));
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
             _ if program.is_read() => Decision::Read(None),
@@ -324,6 +326,13 @@ impl Draft<'_> {
         let cell =
             Cell { is_rewritten: base.needs_deciding, ..base.entry.clone().map(cell).unwrap_or_default() };
         Ok((base, cell))
+    }
+
+    /// The tag of the base of `key`, or that of its edit if the round has created the value.
+    fn tag(&self, key: &Key, used: &(Base, Cell)) -> Option<Tag> {
+        let base = used.0.entry.as_ref().map(|entry| entry.rank().tag);
+        let created = || edit(self.evidence.ballot, base, None, (self.flush_of)(key)).rank().tag;
+        is_created(used).then(created).or(base)
     }
 
     /// Counts the bytes that an operation adds. It does not fit if they are too many, or if it changes a final value.

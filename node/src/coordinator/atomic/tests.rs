@@ -146,6 +146,19 @@ fn a_batch_makes_one_edit_above_its_base_and_under_later_writes() {
 }
 
 #[test]
+fn a_change_of_expiry_tells_the_tag_of_a_value_that_its_round_has_created() {
+    let expire = touch::program(key("a"), Some(UnixMillis::MAX), 0..=i64::MAX, false);
+    let operations = [add(1), operation(2, expire)];
+    for (floor, flush) in [(None, None), (Some(tag(FLOOR)), None), (None, Some(tag(40)))] {
+        let evidence =
+            Evidence { ballot: EditBallot { tag: tag(NOW), floor }, ..evidence(&[empty(), empty()]) };
+        let made = propose(&evidence, &operations, calm(), |_| flush);
+        let Decision::Done(output) = &made.decisions[1] else { panic!("{:?}", made.decisions) };
+        assert_eq!(touch::changed_tag(output), Some(made.edits[0].1.rank().tag), "{floor:?}, {flush:?}");
+    }
+}
+
+#[test]
 fn a_later_ballot_wins_whatever_the_expiries() {
     let expiring = Entry::edit(tag(20), tag(30), Some((Value::default(), Some(UnixMillis(900)))));
     assert!(expiring.clone().as_of(UnixMillis(900)) < edit(20, 31, "") && edit(20, 29, "") < expiring);
