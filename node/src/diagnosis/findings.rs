@@ -13,6 +13,8 @@ const NOTABLE_FAILURES: u64 = 100;
 const RARE_FAILURES: u64 = 1_000;
 /// Fewer events may be chance, or an operator's typing errors.
 pub(super) const FEWEST: u64 = 5;
+/// How the notice begins of a member that is not ready, although it has nothing left to copy.
+pub(crate) const AWAITS_CALL: &str = "has its keys, and waits for a connection from";
 
 pub(super) struct Finding<'a> {
     pub(super) kind: Kind,
@@ -97,6 +99,7 @@ fn from_outside<'a>(node: &'a Node, details: &Details, is_available: bool) -> Op
             "is slow, and avoided by requests".into(),
             or_replace("Check its processor, swap and network"),
         ),
+        _ if node.symptoms.notice.as_ref().is_some_and(|it| it.starts_with(AWAITS_CALL)) => return None,
         _ if !node.is_ready => (
             Kind::Rebuilding,
             "is copying its keys from other owners".into(),

@@ -15,6 +15,7 @@ mod vitals;
 pub mod wire;
 
 pub(crate) use copies::FewCopies;
+pub(crate) use findings::AWAITS_CALL;
 #[doc(hidden)]
 pub use troubles::EXPIRES_SOON;
 pub(crate) use troubles::{Counts, Readings, SLOW_READ};

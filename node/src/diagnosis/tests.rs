@@ -21,11 +21,16 @@ fn kill(node: &mut Node) {
 #[test]
 fn each_fault_of_a_member_has_one_cause_with_its_remedy() {
     type Fault = fn(&mut Node);
-    let cases: [(Fault, &str, &str); 9] = [
+    let cases: [(Fault, &str, &str); 10] = [
         (kill, "n1 has been down for 1m 1s: nothing listens", "`shoal serve --replace n1`"),
         (|it| it.is_live = false, "may be frozen", "resume or restart"),
         (|it| it.is_slow = true, "n1 is slow", "`shoal serve --replace n1`"),
         (|it| it.is_ready = false, "n1 is copying", "`shoal health ready`"),
+        (
+            |it| (it.is_ready, it.symptoms.notice) = (false, Some(format!("{AWAITS_CALL} n2"))),
+            "n1 has its keys, and waits",
+            "from n2",
+        ),
         (|it| it.undialled_by = Some("n2".into()), "n1 runs, but n2 cannot dial", "advertise_grpc"),
         (|it| it.symptoms.unsaved = Some("No space".into()), "No space", "Free space"),
         (|it| it.symptoms.refused_writes = 1, "memory is full", "`shoal config set max_memory"),

@@ -1,7 +1,11 @@
 //! What is wrong with a node, with the node as the subject.
 
 use super::{NodeFacts, Parts};
-use crate::{diagnosis::FewCopies, limits, metrics::Connections};
+use crate::{
+    diagnosis::{AWAITS_CALL, FewCopies},
+    limits,
+    metrics::Connections,
+};
 use shoal_membership::{ClusterView, LogGate};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::Instant;
@@ -51,6 +55,7 @@ impl NodeFacts {
             .or_else(|| failover.is_cut_off().then(|| format!("is cut off: it {}", failover.roster().reach)))
             .or_else(|| self.undialled.lock().clone())
             .or_else(|| self.undialled_member(&cluster.view()))
+            .or_else(|| self.awaited_caller())
             .or_else(|| self.future_flush(&cluster.view()))
     }
 
@@ -61,7 +66,13 @@ impl NodeFacts {
             .shortage_notice()
             .or_else(|| local.ring.notice())
             .or_else(|| self.undialled.lock().clone())
+            .or_else(|| self.awaited_caller())
             .or_else(|| self.future_flush(&cluster.view()))
+    }
+
+    fn awaited_caller(&self) -> Option<String> {
+        let standing = self.parts.local.vnodes.standing.lock();
+        standing.awaited_caller.as_ref().map(|member| format!("{AWAITS_CALL} {member}"))
     }
 
     fn undialled_member(&self, view: &ClusterView) -> Option<String> {

@@ -7,7 +7,7 @@ use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
 use std::time::Duration;
 
-/// A member that takes longer may be behind a firewall. It complains by then, so the checks know of it.
+/// A member that takes longer may be behind a firewall. The checks learn of that from its complaints.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -19,23 +19,23 @@ pub(super) enum DialBack {
 }
 
 impl DialBack {
-    /// Whether a node that has its data may be ready at `now`, which counts from its start.
-    /// `is_awaited` says whether a member runs, and has no stream to it.
-    pub(super) fn is_over(
+    /// A member for which a node that has its data still waits at `now`, which counts from its start.
+    /// `may_call` says whether a member may run, and has no stream to it.
+    pub(super) fn awaited(
         &mut self,
         view: &ClusterView,
-        is_awaited: impl Fn(&NodeId) -> bool,
+        may_call: impl Fn(&NodeId) -> bool,
         now: Duration,
-    ) -> bool {
+    ) -> Option<NodeId> {
         let deadline = match *self {
             Self::Unbegun => now + PATIENCE,
             Self::Until(deadline) => deadline,
-            Self::Over => return true,
+            Self::Over => return None,
         };
         let mut others = view.members().iter().map(|it| &it.node_id).filter(|it| *it != view.me());
-        let waits = view.my_index().is_some() && now < deadline && others.any(is_awaited);
-        *self = if waits { Self::Until(deadline) } else { Self::Over };
-        !waits
+        let awaited = others.find(|it| may_call(it)).filter(|_| view.my_index().is_some() && now < deadline);
+        *self = if awaited.is_some() { Self::Until(deadline) } else { Self::Over };
+        awaited.cloned()
     }
 }
 
@@ -49,11 +49,11 @@ mod tests {
         let view = cluster_of(3, 3, 8).view();
         let outcomes = |looks: [(usize, Duration); 3]| {
             let mut wait = DialBack::default();
-            looks.map(|(awaited, after)| wait.is_over(&view, |it| *it == node_id(awaited), after))
+            looks.map(|(awaited, after)| wait.awaited(&view, |it| *it == node_id(awaited), after))
         };
-        let (now, soon) = (Duration::ZERO, PATIENCE / 2);
-        assert_eq!(outcomes([(2, now), (2, soon), (2, PATIENCE)]), [false, false, true]);
+        let (now, soon, last) = (Duration::ZERO, PATIENCE / 2, Some(node_id(2)));
+        assert_eq!(outcomes([(2, now), (2, soon), (2, PATIENCE)]), [last.clone(), last.clone(), None]);
         // Node 0 is this one.
-        assert_eq!(outcomes([(2, now), (0, soon), (1, soon)]), [false, true, true]);
+        assert_eq!(outcomes([(2, now), (0, soon), (1, soon)]), [last, None, None]);
     }
 }

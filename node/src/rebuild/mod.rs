@@ -181,7 +181,9 @@ impl Rebuild {
                 self.journal.write(left, view.held_vnodes().len(), &self.metrics);
             }
             let has_data = view.record().is_some() && can_be_read && missed.is_empty();
-            let awaits_calls = has_data && !self.is_dialled_back(&view);
+            let caller = has_data.then(|| self.awaited_caller(&view)).flatten();
+            let awaits_calls = caller.is_some();
+            self.replicas.local.vnodes.standing.lock().awaited_caller = caller;
             self.cluster.set_ready(has_data && !awaits_calls);
             if left == 0 {
                 tokio::select! {
@@ -198,14 +200,12 @@ impl Rebuild {
         }
     }
 
-    fn is_dialled_back(&mut self, view: &ClusterView) -> bool {
+    fn awaited_caller(&mut self, view: &ClusterView) -> Option<NodeId> {
         let peers = &self.replicas.peers;
         let callers = LazyCell::new(|| peers.callers());
-        self.dial_back.is_over(
-            view,
-            |member| peers.is_up(member) && !callers.contains(member),
-            self.began.elapsed(),
-        )
+        // A silent member may run behind a link that is broken both ways.
+        let may_call = |member: &NodeId| !callers.contains(member) && !peers.is_refused(member);
+        self.dial_back.awaited(view, may_call, self.began.elapsed())
     }
 
     /// Works on the vnodes that do not wait for room. Returns whether any came further.

@@ -42,6 +42,8 @@ pub(crate) struct Standing {
     pub(crate) last_shortage: Option<Shortage>,
     pub(crate) absentees: Absentees<tokio::time::Instant>,
     pub(super) starts: Starts,
+    /// A member whose call this node awaits before it is ready.
+    pub(crate) awaited_caller: Option<NodeId>,
     /// The last change of members, and when this node learnt of it.
     pub(crate) change: Option<(u64, Instant)>,
     /// The last epoch in which this node was told to leave.
