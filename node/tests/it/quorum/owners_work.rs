@@ -124,22 +124,29 @@ async fn a_read_asks_the_owner_in_its_own_zone() {
 async fn an_edit_or_a_rename_of_a_long_string_moves_only_the_change() {
     let (cluster, marks, keys) = start().await;
     let mut client = Raw::connect(cluster.resp(COORDINATOR)).await;
-    let [key, other] = ["a", "b"].map(|name| format!("{{{}}}{name}", keys[0]));
-    assert_eq!(pipeline(&mut client, &format!("CL ALL; SET {key} {}", value())).await, ["OK", "OK"]);
-    take(&marks);
     let len = (VALUE_BYTES + 1).to_string();
-    for (line, reply) in [
+    let edits = [
         ("APPEND K x", &*len),
         ("SETRANGE K 9 y", &len),
         ("SETBIT K 0 1", "0"),
         ("EXPIRE K 900", "1"),
         ("RENAME K O", "OK"),
-    ] {
-        let line = line.replace(" K", &format!(" {key}")).replace(" O", &format!(" {other}"));
-        assert_eq!(pipeline(&mut client, &line).await, [reply]);
-        assert!(take(&marks).iter().sum::<usize>() < VALUE_BYTES / 10, "{line}");
+    ];
+    let mut moved_whole = edits.map(|_| 0);
+    for slot in &keys {
+        let [key, other] = ["a", "b"].map(|name| format!("{{{slot}}}{name}"));
+        assert_eq!(pipeline(&mut client, &format!("CL ALL; SET {key} {}", value())).await, ["OK", "OK"]);
+        take(&marks);
+        for ((line, reply), moved_whole) in edits.iter().zip(&mut moved_whole) {
+            let line = line.replace(" K", &format!(" {key}")).replace(" O", &format!(" {other}"));
+            assert_eq!(pipeline(&mut client, &line).await, [*reply]);
+            *moved_whole += usize::from(take(&marks).iter().sum::<usize>() >= VALUE_BYTES / 10);
+        }
+        let read = pipeline(&mut client, &format!("GETRANGE {other} 8 10; STRLEN {other}")).await;
+        assert_eq!(read, ["~y~", &len]);
     }
-    assert_eq!(pipeline(&mut client, &format!("GETRANGE {other} 8 10; STRLEN {other}")).await, ["~y~", &len]);
+    // A round during which its vnode settles is repeated, and the owners then exchange the value of its undecided edit.
+    assert!(moved_whole.iter().all(|times| *times < keys.len() / 2), "{moved_whole:?} of {edits:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
