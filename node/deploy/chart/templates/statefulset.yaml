@@ -88,7 +88,7 @@ spec:
             {{ include "shoal.probe" (list . "live") }}
             timeoutSeconds: 5
             failureThreshold: 6
-          # A restarted pod is ready once it holds its keys again.
+          # A restarted pod is ready once it holds its keys again, and its peers have had time to connect.
           readinessProbe:
             {{ include "shoal.probe" (list . "ready") }}
             periodSeconds: 2
