@@ -273,6 +273,17 @@ impl Coordinator {
         tokio::time::timeout(left, time.wait_trusted()).await.map_err(|_| CoordinatorError::NoTime)
     }
 
+    /// Waits for the ring as well as the time, as long as a request may take. Returns whether the node knows them.
+    #[cfg(not(madsim))]
+    pub(crate) async fn finds_cluster(&self) -> bool {
+        // A node asks for the time only once it has a ring record.
+        let time = &self.replicas.local.time;
+        time.is_trusted()
+            || tokio::time::timeout(self.timeout(&RequestOptions::default()), time.wait_trusted())
+                .await
+                .is_ok()
+    }
+
     /// The zone of this node.
     pub(crate) fn zone(&self) -> String {
         self.cluster.me().zone

@@ -34,7 +34,7 @@ pub enum Ending {
     OutputLimit,
     /// All clients together held more than they may, and this one the most.
     ClientMemory,
-    /// Another client asked for it, or the node is cut off.
+    /// Another client asked for it, or the node is cut off or has found no cluster.
     Killed,
     /// The node stops.
     Shutdown,

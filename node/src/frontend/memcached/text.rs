@@ -78,6 +78,10 @@ impl Connection<'_> {
 
     /// Answers one request; says when it was the last.
     async fn answer(&mut self, frame: &Frame) -> Result<Option<Ending>, Fault> {
+        // A starting node would refuse the request, and only a closed connection can tell its client of that.
+        if frame.is_quiet && !self.dispatcher.coordinator.finds_cluster().await {
+            return Ok(Some(Ending::Killed));
+        }
         self.renew();
         if self.identity.is_none() {
             return self.let_in(frame).await.map(|()| None);

@@ -3,7 +3,7 @@
 use crate::{
     security::auth::{APP, PROBE, guarded},
     support::{
-        cluster::{PATIENCE, TestCluster, eventually},
+        cluster::{PATIENCE, TestCluster, ask, eventually},
         raw::Raw,
     },
 };
@@ -281,4 +281,27 @@ async fn who_does_not_begin_with_a_secret_is_let_go() {
             &"CLIENT_ERROR user probe has the scope read, this needs write\r\n".repeat(2),
         )
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_with_noreply_waits_until_a_starting_node_has_found_its_cluster() {
+    let mut cluster = TestCluster::prepare(3, |config| config.request_timeout = PATIENCE);
+    cluster.start_node(0).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.says("set k 0 0 1 noreply\r\nx\r\n", "").await;
+    cluster.start_node(1).await;
+    cluster.start_node(2).await;
+    cluster.wait_ready().await;
+    client.says("mn\r\n", "MN\r\n").await;
+    // The write was at ONE, and owners that were still starting get it later.
+    assert_eq!(ask::<String>(&cluster.connect(0).await, "CL ALL GET k").await.unwrap(), "x");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_finds_no_cluster_closes_the_connection_of_a_write_with_noreply() {
+    let mut cluster = TestCluster::prepare(3, |_| ());
+    cluster.start_node(0).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.0.write_all(b"delete k noreply\r\nversion\r\nquit\r\n").await.unwrap();
+    assert_eq!(client.rest().await, "");
 }
