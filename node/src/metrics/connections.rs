@@ -18,7 +18,7 @@ pub enum Ending {
     /// The client left, or said goodbye.
     #[default]
     Left,
-    /// The socket failed.
+    /// The socket failed, or a starting node had no other way to refuse a request.
     Failed,
     /// What the client sent could not be understood.
     Protocol,
@@ -34,7 +34,7 @@ pub enum Ending {
     OutputLimit,
     /// All clients together held more than they may, and this one the most.
     ClientMemory,
-    /// Another client asked for it, or the node is cut off or has found no cluster.
+    /// Another client asked for it, or the node is cut off.
     Killed,
     /// The node stops.
     Shutdown,

@@ -79,8 +79,9 @@ impl Connection<'_> {
     /// Answers one request; says when it was the last.
     async fn answer(&mut self, frame: &Frame) -> Result<Option<Ending>, Fault> {
         // A starting node would refuse the request, and only a closed connection can tell its client of that.
-        if frame.is_quiet && !self.dispatcher.coordinator.finds_cluster().await {
-            return Ok(Some(Ending::Killed));
+        // A killed one lingers, which would hide the end from a client that never reads.
+        if frame.is_quiet && self.identity.is_some() && !self.dispatcher.coordinator.finds_cluster().await {
+            return Ok(Some(Ending::Failed));
         }
         self.renew();
         if self.identity.is_none() {
