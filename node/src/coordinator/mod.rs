@@ -261,27 +261,20 @@ impl Coordinator {
     /// Waits until the node knows the cluster's time: before that it makes no tag and judges no expiry. It knows as soon
     /// as any member has told it, so this is no worse than to have another node coordinate.
     pub(crate) async fn know_time(&self, deadline: Instant) -> Result<(), CoordinatorError> {
-        let time = &self.replicas.local.time;
-        if time.is_trusted() || mutant::active("untrusted_tags") {
+        if self.replicas.local.time.is_trusted() || mutant::active("untrusted_tags") {
             return Ok(());
         }
         if self.cluster.view().record().is_none() {
             return Err(CoordinatorError::NotReady);
         }
-        self.metrics.clock_waits.inc();
-        let left = deadline.saturating_duration_since(Instant::now());
-        tokio::time::timeout(left, time.wait_trusted()).await.map_err(|_| CoordinatorError::NoTime)
+        self.wait_for_time(deadline).await
     }
 
-    /// Waits for the ring as well as the time, as long as a request may take. Returns whether the node knows them.
-    #[cfg(not(madsim))]
-    pub(crate) async fn finds_cluster(&self) -> bool {
-        // A node asks for the time only once it has a ring record.
-        let time = &self.replicas.local.time;
-        time.is_trusted()
-            || tokio::time::timeout(self.timeout(&RequestOptions::default()), time.wait_trusted())
-                .await
-                .is_ok()
+    /// Waits for the cluster's time, and so for a ring record too: a node asks for the time only once it has one.
+    pub(crate) async fn wait_for_time(&self, deadline: Instant) -> Result<(), CoordinatorError> {
+        self.metrics.clock_waits.inc();
+        let (time, left) = (&self.replicas.local.time, deadline.saturating_duration_since(Instant::now()));
+        tokio::time::timeout(left, time.wait_trusted()).await.map_err(|_| CoordinatorError::NoTime)
     }
 
     /// The zone of this node.

@@ -11,11 +11,13 @@ use super::{
 };
 use crate::{
     auth::Scope,
+    coordinator::RequestOptions,
     frontend::Backend as _,
     limits,
     metrics::{Ending, Refused},
 };
 use bytes::Buf as _;
+use tokio::time::Instant;
 
 impl Connection<'_> {
     /// Answers the next line, or more of the last one; says what follows if that is not another.
@@ -80,7 +82,7 @@ impl Connection<'_> {
     async fn answer(&mut self, frame: &Frame) -> Result<Option<Ending>, Fault> {
         // A starting node would refuse the request, and only a closed connection can tell its client of that.
         // A killed one lingers, which would hide the end from a client that never reads.
-        if frame.is_quiet && self.identity.is_some() && !self.dispatcher.coordinator.finds_cluster().await {
+        if frame.is_quiet && self.identity.is_some() && !self.finds_cluster().await {
             return Ok(Some(Ending::Failed));
         }
         self.renew();
@@ -117,6 +119,13 @@ impl Connection<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the node knows its cluster, or comes to know it within the timeout of a request.
+    async fn finds_cluster(&self) -> bool {
+        let coordinator = &self.dispatcher.coordinator;
+        let deadline = || Instant::now() + coordinator.timeout(&RequestOptions::default());
+        coordinator.known_time().is_some() || coordinator.wait_for_time(deadline()).await.is_ok()
     }
 
     /// Reads some of the keys, and keeps the others.
