@@ -8,13 +8,14 @@ use crate::{
     store::{EvictionPolicy, Store, StoreConfig},
 };
 use shoal_membership::{
-    Addresses, Cluster, ClusterTime, ClusterView, NodeInfo,
+    Addresses, Cluster, ClusterTime, ClusterView, HybridClock, NodeInfo,
     cluster_time::Judgement,
     env::{ManualClock, MemoryState},
 };
+use shoal_peer::message::{Doubt, KeyPattern, TagRange};
 use shoal_proto::types::{
-    Consistency, Handover, Member, NodeId, NodeState, OwnerTable, Phase, RingRecord, Settings, Trust,
-    UnixMillis, Vnode, WriterId,
+    Cause, Consistency, Entry, Handover, Key, Member, NodeId, NodeState, OwnerTable, Phase, RingRecord,
+    Settings, Trust, UnixMillis, Value, Vnode, WriterId,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -138,6 +139,23 @@ pub(crate) fn replica(max_bytes: u64, now: UnixMillis) -> LocalReplica {
         leases: Leases::new(Arc::new(live())),
         reporter: Default::default(),
     }
+}
+
+/// Stores a value in this copy alone, under a tag from a minute ago.
+pub(crate) fn put_value(local: &LocalReplica, name: &str) -> (Key, Vnode) {
+    let (view, key, now) = (local.cluster.view(), Key::new(name.to_owned()).unwrap(), local.now());
+    let tag = HybridClock::default().tick(UnixMillis(now.0 - 60_000), WriterId::client(0)).unwrap();
+    let (vnode, value) = (view.vnode_of(key.as_bytes()).unwrap(), Value::new("v").unwrap());
+    local.write(&view, vnode, &key, Entry::live(tag, 0, None, value), Cause::User, now).unwrap();
+    (key, vnode)
+}
+
+/// The doubt that a listing of `glob` in all vnodes leaves for `owner`.
+pub(crate) fn doubt_about(keeper: &LocalReplica, owner: &NodeId, glob: &'static str) -> Doubt {
+    let tags =
+        TagRange { above: None, through: keeper.clock.tick(keeper.now(), WriterId::client(0)).unwrap() };
+    let vnodes = keeper.cluster.view().my_vnodes().into_iter().map(|vnode| (vnode, tags)).collect();
+    Doubt { owner: owner.clone(), keys: Some(KeyPattern { keyspace: 0, glob: glob.into() }), vnodes }
 }
 
 /// The settings of a node alone.

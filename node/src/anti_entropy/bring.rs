@@ -66,11 +66,24 @@ impl Bringing<'_> {
             }
         }
         for (holder, held) in by_holder {
+            self.forward_doubts(holder, &held).await?;
             for held in held.chunks(limits::ROUND_PAGE) {
                 evicted.extend(self.send_held(holder, held).await?.iter().flat_map(eviction_records));
             }
         }
         self.send_eviction_records(&evicted).await
+    }
+
+    /// Has `holder` learn the [doubts](crate::doubts) that the receivers keep for it. It then evicts such values instead of sending them.
+    async fn forward_doubts(&self, holder: usize, held: &[Missing]) -> Option<()> {
+        let replicas = &self.settle.replicas;
+        let node = |place: usize| &self.view.member(self.group.owners[place]).node_id;
+        for place in 0..self.group.owners.len() {
+            if replicas.local.cluster_evicts() && held.iter().any(|it| it.to.contains(&place)) {
+                replicas.forward_doubts(node(place), node(holder), self.vnode).await?;
+            }
+        }
+        Some(())
     }
 
     /// Takes out what an owner has evicted as an extra copy, and has had no room to remember. An eviction record does for those.
@@ -230,4 +243,44 @@ fn eviction_records(missing: &Missing) -> impl Iterator<Item = EvictionRecord> {
 
 fn bytes_of(key: &Key, entry: &Entry) -> usize {
     64 + key.as_bytes().len() + entry.value_size()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        assembly::testing::{NOW, TestNode},
+        test_support::{doubt_about, put_value},
+    };
+    use rand::{SeedableRng as _, rngs::StdRng};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn a_pass_does_not_spread_the_values_in_doubt_of_an_owner_that_lacks_its_doubt() {
+        for driver in 0..3 {
+            let nodes = TestNode::cluster(3, 3).await;
+            let locals = [0, 1, 2].map(|it| &nodes[it].replicas().local);
+            let [(listed, vnode), (other, _)] = ["{a}:page", "{a}:user"].map(|it| put_value(locals[2], it));
+            let doubt = doubt_about(locals[0], nodes[2].id(), "*:page");
+            locals[..2].iter().for_each(|keeper| keeper.keep_doubt(doubt.clone()));
+            locals[driver].vnodes.popularity.note_eviction();
+
+            let (node, cluster) = (&nodes[driver], locals[driver].cluster.clone());
+            let (view, rng) = (&cluster.view(), StdRng::seed_from_u64(1));
+            let settle = &AntiEntropy::new(
+                cluster,
+                node.replicas().clone(),
+                node.live(),
+                Arc::default(),
+                TIMEOUT,
+                rng,
+            );
+            let stamp = view.stamp(vnode).unwrap();
+            let group = &Group { owners: vec![0, 1, 2], stamp, vnodes: vec![vnode], settles: true };
+            Bringing { settle, view, group, vnode }.mend(None, doubt.vnodes[0].1.through).await.unwrap();
+
+            let holders = |key| locals.iter().filter(|it| it.store.peek(vnode, key, NOW).is_some()).count();
+            assert_eq!((holders(&listed), holders(&other)), (0, 3));
+        }
+    }
 }

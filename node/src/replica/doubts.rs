@@ -1,16 +1,19 @@
 //! Keeps doubts as a coordinator keeps hints: those of other owners until they are delivered, and this node's own until they are
 //! resolved. `crate::doubts` does both, and says what a doubt is.
 
-use super::LocalReplica;
+use super::{LocalReplica, Replicas};
 use crate::{limits, store::InDoubt};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_commands::glob::Glob;
-use shoal_peer::message::{Doubt, HashedKey, KeyPattern, TagRange};
+use shoal_peer::message::{Doubt, GetDoubts, HashedKey, KeepDoubt, KeyPattern, PeerError, TagRange};
 use shoal_proto::types::{Keyspace, NodeId, Tag, Trust, Vnode};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 use tokio::sync::watch;
 
@@ -21,6 +24,8 @@ pub(crate) struct Doubts {
     owners: Mutex<BTreeMap<NodeId, OfOwner>>,
     /// Changes whenever one is added.
     pub(crate) added: watch::Sender<()>,
+    /// How often another owner has got the last of its doubts. It changes under the lock.
+    delivered: AtomicU64,
     /// The rounds in which this leader has taken a key for missing without hearing all its owners.
     pub(crate) unheard_rounds: AtomicU64,
 }
@@ -83,6 +88,15 @@ impl Doubts {
         self.owners.lock().keys().cloned().collect()
     }
 
+    /// `None` while it keeps a doubt for `owner`. If two marks are equal, it has kept none for that owner in between.
+    pub(super) fn mark_without(&self, owner: &NodeId) -> Option<u64> {
+        let owners = self.owners.lock();
+        if crate::mutant::active("refetch_without_doubt") {
+            return Some(0);
+        }
+        (!owners.contains_key(owner)).then(|| self.delivered.load(Relaxed))
+    }
+
     /// About what they take in a snapshot.
     fn bytes(&self) -> usize {
         let owners = self.owners.lock();
@@ -141,10 +155,31 @@ impl LocalReplica {
         change(kept, doubt);
         if doubt.owner == *self.cluster.glance().me() {
             doubt.vnodes.iter().for_each(|(vnode, _)| self.store.doubt(*vnode, kept.in_doubt(*vnode)));
+        } else if kept.0.is_empty() {
+            self.vnodes.doubts.delivered.fetch_add(1, Relaxed);
         }
         if kept.0.is_empty() {
             owners.remove(&doubt.owner);
         }
+    }
+}
+
+impl Replicas {
+    /// Gives `owner` the doubts about `vnode` that `keeper` has not delivered yet. `None` if one of them does not answer.
+    pub(crate) async fn forward_doubts(&self, keeper: &NodeId, owner: &NodeId, vnode: Vnode) -> Option<()> {
+        let doubts = match self.ask(keeper, GetDoubts { owner: owner.clone() }, limits::ROUND_ANSWER).await {
+            Err(PeerError::UnknownCall) => Vec::new(),
+            reply => reply.ok()?,
+        };
+        for mut doubt in doubts {
+            doubt.vnodes.retain(|(it, _)| *it == vnode);
+            if !doubt.vnodes.is_empty()
+                && self.ask(owner, KeepDoubt { doubt }, limits::ROUND_ANSWER).await == Err(PeerError::NoReply)
+            {
+                return None;
+            }
+        }
+        Some(())
     }
 }
 

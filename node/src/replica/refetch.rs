@@ -1,7 +1,8 @@
 //! Fetches values that this node has evicted from an owner that still holds them, and serves such refetches.
 //!
 //! `node/store/src/refetch.rs` has the rules that keep an old value from coming back. Here both owners also make sure that
-//! their memory is trusted under one fence, and that no flush covers the value.
+//! their memory is trusted under one fence, and that no flush covers the value. The target takes nothing from a source that may
+//! lack a [doubt](crate::doubts).
 
 use super::{LocalReplica, Nearby, Need, Replicas, batch::admits};
 use crate::{
@@ -22,10 +23,11 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replicas {
-    /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` without an answer.
+    /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` if it has to be repeated.
     pub(super) async fn refetch(&self, source: &NodeId, keys: &[HashedKey]) -> Option<(usize, usize)> {
         let (local, keys) = (&self.local, &keys[..keys.len().min(limits::REFETCH_KEYS)]);
-        let view = local.cluster.view();
+        let (view, doubts) = (local.cluster.view(), &local.vnodes.doubts);
+        let mark = doubts.mark_without(source)?;
         let awaited = Vec::from_iter(keys.iter().enumerate().filter_map(|(place, &(vnode, hash))| {
             let refetch = local
                 .takes_part_in_refetch(&view, vnode)
@@ -47,6 +49,9 @@ impl Replicas {
                 self.fill(&copy.key, &mut copy.entry, Need::Page, &Nearby::new(self, Some(source)))
                     .await
                     .ok()?;
+            }
+            if doubts.mark_without(source) != Some(mark) {
+                return None;
             }
             bytes += copy.key.as_bytes().len() + copy.entry.value_size();
             local.store_refetched(refetch, *fence, &copy);
@@ -111,5 +116,45 @@ impl LocalReplica {
             self.tell_leases(vnode, || refetch.hash, &rank);
             self.reconsider(&view, vnode, key, rank.tag);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        assembly::testing::{NOW, TestNode},
+        test_support::{doubt_about, put_value},
+    };
+    use futures::poll;
+    use std::pin::pin;
+
+    /// An owner that returns hands over its popular keys at once, before it has been told of a listing.
+    #[tokio::test]
+    async fn a_value_in_doubt_is_not_refetched_from_an_owner_that_lacks_its_doubt() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let (target, source) = (nodes[0].replicas(), nodes[1].id());
+        let (key, vnode) = put_value(&nodes[1].replicas().local, "page:1");
+        let keys = [(vnode, target.local.hash(&target.local.cluster.view(), &key))];
+        let holds = || target.local.store.peek(vnode, &key, NOW).is_some();
+        let doubt = doubt_about(&target.local, source, "page:*");
+
+        target.local.keep_doubt(doubt.clone());
+        assert!(target.refetch(source, &keys).await.is_none() && !holds());
+        target.local.end_doubt(&doubt);
+
+        for is_delivered in [false, true] {
+            let mut under_way = pin!(target.refetch(source, &keys));
+            assert!(poll!(&mut under_way).is_pending());
+            target.local.keep_doubt(doubt.clone());
+            if is_delivered {
+                target.local.end_doubt(&doubt);
+            }
+            assert!(under_way.await.is_none() && !holds());
+            target.local.end_doubt(&doubt);
+        }
+
+        // The absence of one owner does not keep the others from making second copies.
+        target.local.keep_doubt(doubt_about(&target.local, nodes[2].id(), "*"));
+        assert!(target.refetch(source, &keys).await.is_some() && holds());
     }
 }

@@ -58,7 +58,7 @@ drawn! {
         Change, Split, Deaths, Restarts, CrashLoop, Undialable, Rollback, Clones, Neighbours, LostZone, DeadPair, SplitPair,
         Outage, OutagesInTurn, RestartWhenFull, LeaveWhenFull, ChangeOfCopies, UnevenMemory, SoleCopies, Refetch, Forgetting,
         BriefOutage, Blackout, Standstill, RegionTrouble;
-        Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop
+        Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop, ListingDuringRefetch
     }
 }
 

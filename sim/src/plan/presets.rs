@@ -110,8 +110,8 @@ impl Plan {
         let (nodes, vnodes) = if episode == SplitPair { (5, 32) } else { (3, 4) };
         let mut plan = Self { episodes: vec![episode], ..Self::quiet(drawn, nodes, &[load]) };
         (plan.options.vnodes, plan.options.memory) = (vnodes, 768 << 10);
-        plan.shape.policy =
-            Some(if [DeathOfTheReader, LateRefetch].contains(&episode) { "lru" } else { "noeviction" });
+        let evicts = [DeathOfTheReader, LateRefetch, ListingDuringRefetch].contains(&episode);
+        plan.shape.policy = Some(if evicts { "lru" } else { "noeviction" });
         (plan.shape.grace, plan.shape.accept_loss, plan.shape.redelivers) = (Some(3 * SECOND), true, true);
         plan
     }

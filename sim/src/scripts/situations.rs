@@ -14,6 +14,8 @@ pub(super) const SCRIPTS: &[Script] = &[
     script("death-of-the-only-reader", &["keep_hits_to_itself"])
         .playing(Play::Episode(Episode::DeathOfTheReader)),
     script("refetch-across-a-deletion", &["refetch_any_value"]).playing(Play::Episode(Episode::LateRefetch)),
+    script("refetch-across-a-listing", &["refetch_without_doubt"])
+        .playing(Play::Episode(Episode::ListingDuringRefetch)),
     script("room-after-a-pass", &["forget_declined_keys"]).playing(Play::Episode(Episode::RoomAgain)),
     script("death-after-a-pop", &[]).playing(Play::Episode(Episode::DeathAfterPop)),
     // Node 3 answers nobody while it joins, for longer than the others wait for it.

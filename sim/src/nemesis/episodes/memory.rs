@@ -137,12 +137,13 @@ impl Stage<'_> {
     pub(super) async fn refetch(&mut self) {
         let (source, millis) = (self.members()[0], pick(&mut self.rng, &[0, 150, 1_000, 10_500]));
         let away = self.rng.random::<bool>().then(|| (self.members()[0], self.any_outage()));
-        self.refetch_across_calls(source, millis, away).await;
+        self.refetch_across(Work::Calls(100), source, millis, away).await;
     }
 
-    /// Keys become popular on `source`, and clients change them while their copies are on their way for so many `millis`.
-    pub(super) async fn refetch_across_calls(
+    /// Keys become popular on `source`, and clients `work` on them while their copies are on their way for so many `millis`.
+    pub(super) async fn refetch_across(
         &mut self,
+        work: Work,
         source: usize,
         millis: u64,
         away: Option<(usize, Outage)>,
@@ -155,10 +156,11 @@ impl Stage<'_> {
             self.clients.work(Work::Favour, &[source]).await;
         }
         if let Some((node, outage)) = away {
+            self.wait(0..300).await;
             self.take_away(node, outage).await;
         }
         self.wait(100..101).await;
-        self.work([Work::Calls(100)]).await;
+        self.work([work]).await;
         self.wait(millis..millis + 1).await;
         ids.iter().for_each(|id| hooks::disarm(PLACE, id.as_str()));
     }

@@ -105,10 +105,13 @@ impl Stage<'_> {
             Episode::DeathAfterPop => self.death_after_pop().await,
             Episode::DeadPair | Episode::SplitPair => self.lose_pair(episode == Episode::SplitPair).await,
             Episode::Growth => self.grow_to(100).await,
-            Episode::LateRefetch => self.refetch_across_calls(0, 10_500, None).await,
+            Episode::LateRefetch => self.refetch_across(Work::Calls(100), 0, 10_500, None).await,
+            Episode::ListingDuringRefetch => {
+                self.refetch_across(Work::List, 0, 4_000, Some((0, Outage::Paused))).await;
+            }
         }
         self.settle().await;
-        if !self.world.options.faults.is_empty() {
+        if !self.world.options.faults.is_empty() || episode == Episode::ListingDuringRefetch {
             self.await_calm().await;
         }
         self.world.end_losses();
