@@ -107,10 +107,17 @@ impl Scanner {
                 page.lacks_evicted &= heard.len() < all;
                 page.lacks_declined &= heard.len() < Consistency::Quorum.required(all);
             }
+            let needs_trim = heard.len() > 1 || page.lacks_evicted;
             if page.lacks_evicted && !mutant::active("list_without_doubt") {
                 self.go_on_without_others(view, listed, vnode, &heard, &mut page).await?;
+                if listed.relied_on.is_some() {
+                    // Until they had the doubts, they could copy values from the others. Those stay, so the client has to see them.
+                    let until = Instant::now() + self.config.request_timeout();
+                    let pages = join_all(Vec::from_iter(heard.iter().map(|it| list(*it, until)))).await;
+                    pages.into_iter().flatten().for_each(|more| page.merge(more));
+                }
             }
-            if heard.len() > 1 || page.lacks_evicted {
+            if needs_trim {
                 self.trim(view, &mut page);
             }
             let next = match page.end {
@@ -273,5 +280,48 @@ fn too_few(view: &ClusterView, vnode: Vnode, level: Consistency, available: usiz
         available,
         replicas,
         maybe: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        assembly::testing::{NOW, TestNode},
+        operations::ScanRequest,
+        request::RequestOptions,
+        test_support::put_value,
+    };
+    use futures::poll;
+    use std::pin::pin;
+
+    /// The owner that is not heard may still reach another one, whose copy would vouch for the value.
+    #[tokio::test]
+    async fn a_listing_shows_a_value_that_an_owner_has_copied_before_it_got_the_doubt() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let [own, other] = [0, 1].map(|it| &nodes[it].replicas().local);
+        for local in [own, other] {
+            put_value(local, "evicted");
+            local.store.set_max_bytes(1);
+            while !local.store.lacks_evicted_values() {
+                local.store.expire(NOW, 100);
+            }
+            local.store.set_max_bytes(1 << 30);
+        }
+        nodes[0].unplug(nodes[2].id());
+        let scanner = Scanner::new(own.cluster.clone(), nodes[0].replicas().clone(), nodes[0].live());
+        let (step, options) =
+            (ScanRequest { count: 100, ..ScanRequest::default() }, RequestOptions::default());
+        let mut listing = pin!(scanner.scan_in(Keyspace::default(), &step, &options));
+        while own.vnodes.doubts.owners().is_empty() {
+            tokio::task::yield_now().await;
+            assert!(poll!(&mut listing).is_pending());
+        }
+        let is_doubted = |name: &String| {
+            let vnode = own.cluster.view().vnode_of(name.as_bytes());
+            own.vnodes.doubts.of(nodes[2].id())[0].vnodes.iter().any(|it| Some(it.0) == vnode)
+        };
+        let (key, _) = put_value(other, &(0..).map(|n| format!("page:{n}")).find(is_doubted).unwrap());
+        assert_eq!(listing.await.unwrap().keys, [key]);
     }
 }
