@@ -11,7 +11,7 @@
 //! `replica/doubts.rs` keeps doubts, and snapshots carry them. This module delivers them, and `resolve` evicts the values in doubt that
 //! no other owner holds. Any owner may evict those at any time, so quorums and rounds need no rule for it.
 //!
-//! A copy that is made before the doubt arrives would keep its value for good. So a refetch waits for the delivery, a pass of anti-entropy
+//! A copy that is made before the doubt arrives would keep its value for good. So a refetch skips such a value, a pass of anti-entropy
 //! forwards the doubts first, and a listing asks the owners again once they keep its doubt.
 //!
 //! **Rejected:** dropping all sole copies after every absence, which empties a third of the cache at each restart. Failing a listing

@@ -7,13 +7,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_commands::glob::Glob;
 use shoal_peer::message::{Doubt, GetDoubts, HashedKey, KeepDoubt, KeyPattern, PeerError, TagRange};
-use shoal_proto::types::{Keyspace, NodeId, Tag, Trust, Vnode};
+use shoal_proto::types::{Keyspace, NodeId, Tag, Trust, Version, Vnode};
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Weak, atomic::AtomicU64},
 };
 use tokio::sync::watch;
 
@@ -24,10 +21,24 @@ pub(crate) struct Doubts {
     owners: Mutex<BTreeMap<NodeId, OfOwner>>,
     /// Changes whenever one is added.
     pub(crate) added: watch::Sender<()>,
-    /// How often another owner has got the last of its doubts. It changes under the lock.
-    delivered: AtomicU64,
+    /// One for each refetch that is under way.
+    recorders: Mutex<Vec<Weak<Recorder>>>,
     /// The rounds in which this leader has taken a key for missing without hearing all its owners.
     pub(crate) unheard_rounds: AtomicU64,
+}
+
+/// The doubts that this node has kept for one owner since some moment. A delivery does not remove them, because the owner may have sent a
+/// value before it.
+#[derive(Debug)]
+pub(super) struct Recorder {
+    owner: NodeId,
+    doubts: Mutex<OfOwner>,
+}
+
+impl Recorder {
+    pub(super) fn covers(&self, vnode: Vnode, key: &[u8], version: &Version) -> bool {
+        self.doubts.lock().in_doubt(vnode).is_some_and(|in_doubt| in_doubt(key, version))
+    }
 }
 
 /// The doubts of one owner, merged by their keys.
@@ -88,13 +99,22 @@ impl Doubts {
         self.owners.lock().keys().cloned().collect()
     }
 
-    /// `None` while it keeps a doubt for `owner`. If two marks are equal, it has kept none for that owner in between.
-    pub(super) fn mark_without(&self, owner: &NodeId) -> Option<u64> {
-        let owners = self.owners.lock();
-        if crate::mutant::active("refetch_without_doubt") {
-            return Some(0);
+    /// Records the present doubts of `owner`, and the later ones until the recorder is dropped.
+    pub(super) fn record(&self, owner: &NodeId) -> Arc<Recorder> {
+        let recorder = Arc::new(Recorder { owner: owner.clone(), doubts: Mutex::default() });
+        let mut recorders = self.recorders.lock();
+        recorders.retain(|it| it.strong_count() > 0);
+        recorders.push(Arc::downgrade(&recorder));
+        self.of(owner).iter().for_each(|doubt| recorder.doubts.lock().add(doubt));
+        recorder
+    }
+
+    fn tell_recorders(&self, doubt: &Doubt) {
+        for recorder in self.recorders.lock().iter().filter_map(Weak::upgrade) {
+            if recorder.owner == doubt.owner {
+                recorder.doubts.lock().add(doubt);
+            }
         }
-        (!owners.contains_key(owner)).then(|| self.delivered.load(Relaxed))
     }
 
     /// About what they take in a snapshot.
@@ -134,6 +154,7 @@ impl LocalReplica {
         doubt.keys.take_if(|_| self.vnodes.doubts.bytes() >= limits::DOUBT_BYTES);
         if !doubt.vnodes.is_empty() {
             self.change_doubts(&doubt, OfOwner::add);
+            self.vnodes.doubts.tell_recorders(&doubt);
             self.vnodes.doubts.added.send_replace(());
         }
     }
@@ -155,8 +176,6 @@ impl LocalReplica {
         change(kept, doubt);
         if doubt.owner == *self.cluster.glance().me() {
             doubt.vnodes.iter().for_each(|(vnode, _)| self.store.doubt(*vnode, kept.in_doubt(*vnode)));
-        } else if kept.0.is_empty() {
-            self.vnodes.doubts.delivered.fetch_add(1, Relaxed);
         }
         if kept.0.is_empty() {
             owners.remove(&doubt.owner);

@@ -1,12 +1,12 @@
 //! Fetches values that this node has evicted from an owner that still holds them, and serves such refetches.
 //!
 //! `node/store/src/refetch.rs` has the rules that keep an old value from coming back. Here both owners also make sure that
-//! their memory is trusted under one fence, and that no flush covers the value. The target takes nothing from a source that may
-//! lack a [doubt](crate::doubts).
+//! their memory is trusted under one fence, and that no flush covers the value. The target skips a value that is in
+//! [doubt](crate::doubts) on the source, which may not know that yet.
 
 use super::{LocalReplica, Nearby, Need, Replicas, batch::admits};
 use crate::{
-    limits,
+    limits, mutant,
     store::{self, Held, Loads},
 };
 use shoal_membership::{
@@ -23,11 +23,10 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replicas {
-    /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` if it has to be repeated.
+    /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` without an answer.
     pub(super) async fn refetch(&self, source: &NodeId, keys: &[HashedKey]) -> Option<(usize, usize)> {
         let (local, keys) = (&self.local, &keys[..keys.len().min(limits::REFETCH_KEYS)]);
-        let (view, doubts) = (local.cluster.view(), &local.vnodes.doubts);
-        let mark = doubts.mark_without(source)?;
+        let (view, doubts) = (local.cluster.view(), local.vnodes.doubts.record(source));
         let awaited = Vec::from_iter(keys.iter().enumerate().filter_map(|(place, &(vnode, hash))| {
             let refetch = local
                 .takes_part_in_refetch(&view, vnode)
@@ -50,11 +49,11 @@ impl Replicas {
                     .await
                     .ok()?;
             }
-            if doubts.mark_without(source) != Some(mark) {
-                return None;
-            }
             bytes += copy.key.as_bytes().len() + copy.entry.value_size();
-            local.store_refetched(refetch, *fence, &copy);
+            let is_in_doubt = doubts.covers(refetch.vnode, copy.key.as_bytes(), &copy.entry.rank());
+            if !is_in_doubt || mutant::active("refetch_without_doubt") {
+                local.store_refetched(refetch, *fence, &copy);
+            }
         }
         local.vnodes.popularity.refetched_bytes.fetch_add(bytes as u64, Relaxed);
         Some((settled, bytes))
@@ -139,7 +138,7 @@ mod tests {
         let doubt = doubt_about(&target.local, source, "page:*");
 
         target.local.keep_doubt(doubt.clone());
-        assert!(target.refetch(source, &keys).await.is_none() && !holds());
+        assert!(target.refetch(source, &keys).await.is_some() && !holds());
         target.local.end_doubt(&doubt);
 
         for is_delivered in [false, true] {
@@ -149,11 +148,12 @@ mod tests {
             if is_delivered {
                 target.local.end_doubt(&doubt);
             }
-            assert!(under_way.await.is_none() && !holds());
+            assert!(under_way.await.is_some() && !holds());
             target.local.end_doubt(&doubt);
         }
 
-        // The absence of one owner does not keep the others from making second copies.
+        // Doubts about other keys or another owner cost no second copy.
+        target.local.keep_doubt(doubt_about(&target.local, source, "user:*"));
         target.local.keep_doubt(doubt_about(&target.local, nodes[2].id(), "*"));
         assert!(target.refetch(source, &keys).await.is_some() && holds());
     }

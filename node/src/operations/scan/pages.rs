@@ -114,7 +114,8 @@ impl Scanner {
                     // Until they had the doubts, they could copy values from the others. Those stay, so the client has to see them.
                     let until = Instant::now() + self.config.request_timeout();
                     let pages = join_all(Vec::from_iter(heard.iter().map(|it| list(*it, until)))).await;
-                    pages.into_iter().flatten().for_each(|more| page.merge(more));
+                    let Some(pages) = pages.into_iter().collect::<Option<Vec<_>>>() else { continue };
+                    pages.into_iter().for_each(|more| page.merge(more));
                 }
             }
             if needs_trim {
