@@ -85,7 +85,7 @@ impl Judge<'_> {
     /// tag since. It does so once: a transfer that begins after an audit has shown that is whole.
     fn whole(&self) -> Objection {
         let audits = self.looks.iter().filter(|look| look.by.call == Call::Audit);
-        let mut flushes = self.records.values().filter(|it| it.call == Call::Flush && it.answer == Err(true));
+        let mut flushes = self.flushes_in_doubt();
         let mut flushed_by = None;
         audits.clone().find_map(|look| {
             let beside = audits.clone().filter(|other| other.by.number == look.by.number).collect::<Vec<_>>();
@@ -208,7 +208,7 @@ impl Judge<'_> {
         })
     }
 
-    /// The balances add up to 0.
+    /// The balances add up to 0. Each flush in doubt may change that sum once, by [sparing](Self::whole) some of them.
     fn balanced(&self) -> Objection {
         let balance = |it: &Output| {
             if let Output::Bulk(digits) = it {
@@ -217,13 +217,19 @@ impl Judge<'_> {
                 0
             }
         };
+        let mut sums = BTreeSet::from([0]);
         self.records.values().filter(|_| !self.evicts).find_map(|record| {
             let (Call::Balances, Ok(answer)) = (record.call, &record.answer) else { return None };
             let sum: i64 = items(items(answer).last()?).iter().map(balance).map(i64::from).sum();
-            (sum != 0).then(|| {
+            let flushes = self.flushes_in_doubt().filter(|flush| flush.start <= record.end).count();
+            (sums.insert(sum) && sums.len() > 1 + flushes).then(|| {
                 self.object("balanced", &format!("the balances add up to {sum}"), record.number, record)
             })?
         })
+    }
+
+    fn flushes_in_doubt(&self) -> impl Iterator<Item = &&Record> {
+        self.records.values().filter(|it| it.call == Call::Flush && it.answer == Err(true))
     }
 
     /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
@@ -317,6 +323,13 @@ mod tests {
             [Ok(Output::Nil), Err(false), Err(true)].map(after),
             [vec!["whole"], vec!["whole"], vec![]]
         );
+    }
+
+    #[test]
+    fn only_a_flush_in_doubt_changes_the_sum_of_the_balances_and_only_once() {
+        let sum = |it: &'static str| (Call::Balances, Ok(Output::Bulk(it.into())));
+        let after = |flush, last| broken(&[(Call::Flush, flush), sum("-4"), sum(last)]).len();
+        assert_eq!([after(Err(true), "-4"), after(Err(true), "-3"), after(Ok(Output::Nil), "-4")], [0, 1, 1]);
     }
 
     #[test]
