@@ -10,6 +10,8 @@ use shoal_node::store::FlashDevice;
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep};
 
+pub(crate) const SLOW_READ: Duration = Duration::from_millis(300);
+
 #[derive(Debug)]
 pub(crate) struct SimulatedDisk {
     kind: Disk,
@@ -84,7 +86,8 @@ impl State {
 impl FlashDevice for SimulatedDisk {
     fn read(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Vec<u8>>> {
         async move {
-            match self.wait(Duration::from_millis(if self.kind == Disk::Slow { 300 } else { 1 })).await {
+            match self.wait(if self.kind == Disk::Slow { SLOW_READ } else { Duration::from_millis(1) }).await
+            {
                 Spell::ReadErrors if self.state.lock().rng.random_ratio(1, 2) => {
                     Err(io::Error::other("bad block"))
                 }

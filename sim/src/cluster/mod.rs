@@ -12,6 +12,7 @@ mod state_directory;
 mod tenant;
 
 pub(crate) use contents::metric;
+pub(crate) use disk::SLOW_READ;
 pub(crate) use orders::Order;
 pub(crate) use tenant::{REGIONS, Tenant};
 

@@ -1,7 +1,8 @@
 //! The person on call: removes the dead where the cluster may not, and waits until it has settled.
 
 use crate::{
-    cluster::until,
+    cluster::{SLOW_READ, until},
+    flash::Disk,
     history::NEVER,
     judges::{
         honesty::DETECTION,
@@ -24,11 +25,11 @@ impl World {
     /// Waits for [progress]. An operator who `is_hasty` does not wait for the cluster to remove the dead by itself.
     pub(super) async fn settle(&self, is_hasty: bool) {
         self.journal.note("waiting for the cluster to settle");
-        let began = Instant::now();
+        let (began, patience) = (Instant::now(), self.patience());
         let mut ordered = began;
         while let Err(amiss) = self.progress() {
-            if began.elapsed() > self.patience() {
-                self.abort("progress", format!("{:?} after the last fault, {amiss}", self.patience())).await;
+            if began.elapsed() > patience {
+                self.abort("progress", format!("{patience:?} after the last fault, {amiss}")).await;
             }
             if ordered.elapsed() > DETECTION {
                 self.remove_dead(is_hasty).await;
@@ -50,9 +51,12 @@ impl World {
         self.state.lock().is_troubled = false;
     }
 
-    /// How long after the last fault the cluster may take to settle. It may first wait for an owner that never returns.
+    /// How long after the last fault the cluster may take to settle. It may first wait for an owner that never returns. A copy
+    /// from a slow disk may take one read for each value.
     pub(super) fn patience(&self) -> Duration {
-        Duration::from_secs(50) + self.options.rebuild_patience
+        let is_slow = self.plan.shape.flash.is_some_and(|it| it.disk == Disk::Slow);
+        let held = self.cluster.running().filter(|_| is_slow).map(|(_, it)| it.local().store.stats().entries);
+        Duration::from_secs(50) + self.options.rebuild_patience + SLOW_READ * held.max().unwrap_or(0) as u32
     }
 
     /// Raises the `max_memory` of nodes whose policy spares keys.
