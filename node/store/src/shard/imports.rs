@@ -92,6 +92,10 @@ impl Shard {
             (Arrival::Comparison { seen: Some(seen) }, _) => seen.max(version.tag),
             _ => version.tag,
         };
+        if known.is_none() && !self.can_guard_import(vnode, &version) {
+            // A comparison brings it once its time is settled here.
+            return Err(Refusal::Full);
+        }
         Ok(has_value || self.agreement.remembers(vnode, survived))
     }
 }

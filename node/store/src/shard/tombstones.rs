@@ -108,6 +108,13 @@ impl Shard {
         self.counted(is_taken)
     }
 
+    /// Whether there is room to guard `version` of an unknown key, if it needs that. Another region may have far more memory than this one.
+    pub(super) fn can_guard_import(&self, vnode: Vnode, version: &Version) -> bool {
+        !self.is_crowded
+            || !(Holders::Several.guard(version) && self.awaits_owners(vnode, version))
+            || self.can_guard_another(!version.dead)
+    }
+
     fn can_guard_another(&self, has_value: bool) -> bool {
         let percent = if has_value { GUARDED_PERCENT_FOR_VALUES } else { GUARDED_PERCENT_FOR_DELETIONS };
         self.entries.sum(GUARDED).bytes * 100 < (self.limits.bytes - self.limits.lent) * percent

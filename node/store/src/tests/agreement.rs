@@ -1,6 +1,7 @@
 //! The guarantees that owners rely on while they agree.
 
 use super::*;
+use shoal_proto::types::{Arrival, Change, Refusal, RegionId};
 
 fn outcome(store: &Store, name: &str, entry: Entry, cause: Cause) -> PutOutcome {
     put(store, name, entry, cause)
@@ -188,6 +189,23 @@ fn unsettled_deletions_displace_values_and_are_then_refused_until_they_are_settl
     agree(&store, 25);
     sweep(&store, NOW);
     assert_eq!((delete(taken + 1, 30, Cause::User), store.is_crowded()), (stored, false));
+}
+
+#[test]
+fn the_deletions_of_a_larger_region_do_not_exceed_the_limit() {
+    let store = store(1 << 20, 0.05).with_regions(&[RegionId::of("other")]);
+    store.seal(HERE, tag(1));
+    let delete = |n: u64, seconds, arrival| {
+        let change = Change::Entry(key(&format!("{n:3000}")), Entry::tombstone(tag(seconds)));
+        store.import(HERE, &change, arrival, NOW)
+    };
+    let refused = (0..1_000).find(|n| delete(*n, 5, Arrival::Copy) == Err(Refusal::Full));
+    store.check();
+    assert!(store.stats().charged_bytes() <= 1 << 20, "{:?}", store.stats());
+    assert_eq!(delete(0, 6, Arrival::Copy), Ok(()), "it knows this key");
+    // A comparison brings the others once their time is settled here.
+    agree(&store, 25);
+    assert_eq!(delete(refused.unwrap(), 5, Arrival::Comparison { seen: None }), Ok(()));
 }
 
 #[test]
