@@ -141,7 +141,7 @@ impl Phases {
             // An owner confirms nothing for which it has no room.
             world.add_memory(world.cluster.nodes());
             // If they never agree, the invariants will say where.
-            _ = timeout(LIMIT * 3 / 4, agreement()).await;
+            _ = timeout(LIMIT * 3 / 4 + world.slow_copy(), agreement()).await;
         }
         self.snapshots = [at_heal, snapshot()];
         // Streams that nobody has used since the faults may have stalled, which shows once somebody does.

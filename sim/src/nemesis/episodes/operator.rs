@@ -51,12 +51,16 @@ impl World {
         self.state.lock().is_troubled = false;
     }
 
-    /// How long after the last fault the cluster may take to settle. It may first wait for an owner that never returns. A copy
-    /// from a slow disk may take one read for each value.
+    /// How long after the last fault the cluster may take to settle. It may first wait for an owner that never returns.
     pub(super) fn patience(&self) -> Duration {
+        Duration::from_secs(50) + self.options.rebuild_patience + self.slow_copy()
+    }
+
+    /// How long a change of members may wait for slow disks: one read for each value.
+    pub(crate) fn slow_copy(&self) -> Duration {
         let is_slow = self.plan.shape.flash.is_some_and(|it| it.disk == Disk::Slow);
         let held = self.cluster.running().filter(|_| is_slow).map(|(_, it)| it.local().store.stats().entries);
-        Duration::from_secs(50) + self.options.rebuild_patience + SLOW_READ * held.max().unwrap_or(0) as u32
+        SLOW_READ * held.max().unwrap_or(0) as u32
     }
 
     /// Raises the `max_memory` of nodes whose policy spares keys.
