@@ -151,7 +151,7 @@ impl Store {
     }
 
     /// Takes a change from another region, unless something newer is held or may have been forgotten. A full store refuses
-    /// a value that its policy spares, and counts any other as evicted. It also refuses a new key that it has no room to guard.
+    /// a value that its policy spares, and counts any other as evicted.
     #[doc(hidden)]
     pub fn import(
         &self,

@@ -11,8 +11,20 @@ impl Shard {
         arrival: Arrival,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        let known = self.find(place, now).or_else(|| self.find_eviction_record(place.vnode, place.hash));
+        let found = self.find(place, now);
+        let known = found.or_else(|| self.find_eviction_record(place.vnode, place.hash));
         if !self.admits(place.vnode, known, entry.rank(), arrival)? {
+            return Ok(());
+        }
+        // The other region may have far more memory, and a refusal would fail its deletions at EACH_QUORUM. An eviction record outranks
+        // older values too, and leaves out the key.
+        if entry.value().is_none()
+            && found.is_none()
+            && self.lacks_room_for_tombstone(place.vnode, &entry.rank())
+        {
+            self.put_eviction_record(place.vnode, place.hash, entry.rank(), Holders::Quorum, now);
+            // A client may have read the value from another owner.
+            self.listening.listener().into_iter().for_each(|it| it.changed(place.hash, place.key));
             return Ok(());
         }
         // A key that is here already should not stay stale.
@@ -92,10 +104,6 @@ impl Shard {
             (Arrival::Comparison { seen: Some(seen) }, _) => seen.max(version.tag),
             _ => version.tag,
         };
-        if known.is_none() && !self.can_guard_import(vnode, &version) {
-            // A comparison brings it once its time is settled here.
-            return Err(Refusal::Full);
-        }
         Ok(has_value || self.agreement.remembers(vnode, survived))
     }
 }

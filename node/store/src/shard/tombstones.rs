@@ -108,11 +108,9 @@ impl Shard {
         self.counted(is_taken)
     }
 
-    /// Whether there is room to guard `version` of an unknown key, if it needs that. Another region may have far more memory than this one.
-    pub(super) fn can_guard_import(&self, vnode: Vnode, version: &Version) -> bool {
-        !self.is_crowded
-            || !(Holders::Several.guard(version) && self.awaits_owners(vnode, version))
-            || self.can_guard_another(!version.dead)
+    /// Whether a client's deletion of an unknown key, with this version, would be refused.
+    pub(super) fn lacks_room_for_tombstone(&self, vnode: Vnode, version: &Version) -> bool {
+        self.is_crowded && self.awaits_owners(vnode, version) && !self.can_guard_another(false)
     }
 
     fn can_guard_another(&self, has_value: bool) -> bool {

@@ -1,7 +1,7 @@
 //! The guarantees that owners rely on while they agree.
 
 use super::*;
-use shoal_proto::types::{Arrival, Change, Refusal, RegionId};
+use shoal_proto::types::{Arrival, Change, RegionId};
 
 fn outcome(store: &Store, name: &str, entry: Entry, cause: Cause) -> PutOutcome {
     put(store, name, entry, cause)
@@ -192,20 +192,24 @@ fn unsettled_deletions_displace_values_and_are_then_refused_until_they_are_settl
 }
 
 #[test]
-fn the_deletions_of_a_larger_region_do_not_exceed_the_limit() {
+fn the_deletions_of_a_larger_region_all_hold_within_the_limit() {
     let store = store(1 << 20, 0.05).with_regions(&[RegionId::of("other")]);
     store.seal(HERE, tag(1));
-    let delete = |n: u64, seconds, arrival| {
-        let change = Change::Entry(key(&format!("{n:3000}")), Entry::tombstone(tag(seconds)));
-        store.import(HERE, &change, arrival, NOW)
-    };
-    let refused = (0..1_000).find(|n| delete(*n, 5, Arrival::Copy) == Err(Refusal::Full));
-    store.check();
-    assert!(store.stats().charged_bytes() <= 1 << 20, "{:?}", store.stats());
-    assert_eq!(delete(0, 6, Arrival::Copy), Ok(()), "it knows this key");
-    // A comparison brings the others once their time is settled here.
-    agree(&store, 25);
-    assert_eq!(delete(refused.unwrap(), 5, Arrival::Comparison { seen: None }), Ok(()));
+    let import = |name: &str, entry| store.import(HERE, &Change::Entry(key(name), entry), Arrival::Copy, NOW);
+    let names = Vec::from_iter((0..1_000).map(|n| format!("{n:3000}")));
+    // The second deletion meets what the first has left.
+    for seconds in [5, 6] {
+        names.iter().for_each(|name| import(name, Entry::tombstone(tag(seconds))).unwrap());
+        store.check();
+        assert!(store.stats().charged_bytes() <= 1 << 20, "{:?}", store.stats());
+    }
+    for name in &names {
+        import(name, small(4)).unwrap();
+        let repaired = store.put(HERE, &key(name), small(4), Cause::Round, NOW);
+        assert!(matches!(repaired, PutOutcome::Superseded { .. }));
+    }
+    import("edited", small(7).touched_at(tag(8))).unwrap();
+    assert_eq!((store.stats().entries, store.stats().ghosts_dropped), (1, 0));
 }
 
 #[test]
