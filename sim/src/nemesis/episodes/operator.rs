@@ -25,7 +25,7 @@ impl World {
     /// Waits for [progress]. An operator who `is_hasty` does not wait for the cluster to remove the dead by itself.
     pub(super) async fn settle(&self, is_hasty: bool) {
         self.journal.note("waiting for the cluster to settle");
-        let (began, patience) = (Instant::now(), self.patience());
+        let (began, patience) = (Instant::now(), self.patience() + self.slow_copy());
         let mut ordered = began;
         while let Err(amiss) = self.progress() {
             if began.elapsed() > patience {
@@ -53,7 +53,7 @@ impl World {
 
     /// How long after the last fault the cluster may take to settle. It may first wait for an owner that never returns.
     pub(super) fn patience(&self) -> Duration {
-        Duration::from_secs(50) + self.options.rebuild_patience + self.slow_copy()
+        Duration::from_secs(50) + self.options.rebuild_patience
     }
 
     /// How long a change of members may wait for slow disks: one read for each value.
