@@ -71,7 +71,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
         let (mut expected, mut last) = (Expected::default(), SimTime(0));
         calls.into_iter().filter(|(_, it, _)| !it.is_weak).find_map(|(entry, command, is_lost)| {
             if is_lost {
-                expected.lose();
+                expected.lose(if run.plan.shape.regions.is_empty() { State::Leaving } else { State::Abroad });
             }
             let mut blackouts = events!(run, Event::Blackout(node) => *node == command.via);
             if command.answer == Answer::InDoubt
@@ -131,6 +131,8 @@ enum State {
     Stored,
     /// Its removal is in doubt.
     Leaving,
+    /// It may be lost here, and another region may restore it at any time.
+    Abroad,
 }
 
 /// The promise that was broken, and the element.
@@ -234,7 +236,8 @@ impl Expected {
 
     /// A key that some owners have evicted may be missed now, and found later.
     fn misses(&mut self, element: u64) -> Result<(), Broken> {
-        if !self.is_spared || self.elements.remove(&element) != Some(State::Stored) {
+        let may_return = !self.is_spared || self.elements.get(&element) == Some(&State::Abroad);
+        if may_return || self.elements.remove(&element) != Some(State::Stored) {
             return Ok(());
         }
         if self.pops_in_doubt > 0 {
@@ -248,9 +251,9 @@ impl Expected {
     }
 
     /// Any write so far may be lost, and so may any removal.
-    fn lose(&mut self) {
+    fn lose(&mut self, state: State) {
         self.count = 0;
-        self.elements.extend(self.past.iter().map(|element| (*element, State::Leaving)));
+        self.elements.extend(self.past.iter().map(|element| (*element, state)));
     }
 
     fn doubt_all(&mut self) {
