@@ -83,6 +83,10 @@ pub(super) async fn keep_full(world: Arc<World>) {
         sleep(2 * THINK).await;
     }
     world.await_audit().await;
+    if world.has_only_sessions() {
+        // No node gets more memory then, and the other clients go on to write.
+        clients.insist(clients.spared_fillers(), |_, _| Call::Delete, &world.cluster.up()).await;
+    }
 }
 
 impl<'a> Clients<'a> {
