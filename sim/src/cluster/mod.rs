@@ -20,7 +20,7 @@ use crate::{
     content::KeyId,
     evidence::Health,
     fault::{How, Quirk, Step, Weather, apart},
-    plan::{Episode, Plan},
+    plan::Plan,
     skew::Skew,
 };
 use madsim::{
@@ -79,8 +79,7 @@ impl Cluster {
         let Plan { options, shape, .. } = plan;
         let founders = options.nodes * shape.regions.len().max(1);
         let gateways = founders..founders + shape.gateways;
-        let spares: usize = plan.episodes.iter().map(|it| if *it == Episode::Growth { 90 } else { 6 }).sum();
-        let machines = (0..gateways.end + spares).map(|it| Process::create(plan, it, epoch)).collect();
+        let machines = (0..plan.spare_machines().end).map(|it| Process::create(plan, it, epoch)).collect();
         let ahead_ms =
             Skew::cluster_offset_ms(&options.skews) + shape.regions.first().map_or(0, |it| it.ahead_ms);
         let epoch = UnixMillis(epoch.0.saturating_add_signed(ahead_ms));

@@ -97,8 +97,12 @@ impl Tenant {
         }
         if !shape.regions.is_empty() {
             let others = (0..shape.regions.len()).filter(|other| *other != region);
+            // Spare machines may replace all founders of the first region.
+            let spares =
+                |other| plan.spare_machines().filter(move |_| other == 0).map(|it| address(it, GRPC_PORT));
             let others = others.map(|other| {
-                (REGIONS[other].to_owned(), founders(other, GRPC_PORT).map(|it| it.to_string()).collect())
+                let addresses = founders(other, GRPC_PORT).chain(spares(other));
+                (REGIONS[other].to_owned(), addresses.map(|it| it.to_string()).collect())
             });
             let secrets = Secrets::new(["a secret of the regions"]);
             start.regions = Some(RegionConfig::new(REGIONS[region].into(), others.collect(), secrets));

@@ -158,6 +158,13 @@ impl Plan {
         self.shape.flash.map(|flash| flash.policy).or(self.shape.policy)
     }
 
+    /// The machines that are off at first. They follow the founders and the gateways.
+    #[cfg(madsim)]
+    pub(crate) fn spare_machines(&self) -> std::ops::Range<usize> {
+        let first = self.options.nodes * self.shape.regions.len().max(1) + self.shape.gateways;
+        first..self.episodes.iter().fold(first, |end, it| end + if *it == Episode::Growth { 90 } else { 6 })
+    }
+
     /// Whether the policy never evicts a key with or without an expiry.
     pub(crate) fn spares(&self, expires: bool) -> bool {
         self.policy().is_some_and(|it| it == "noeviction" || (it.starts_with("volatile") && !expires))
