@@ -19,6 +19,7 @@ pub const SITUATIONS: &[&str] = &[
     "dead members cut off",
     "deletion repeated above a value",
     "digest mismatch",
+    "edit decided beyond the reserve",
     "edit in place",
     "edit sent as a patch",
     "expiry hid older data",

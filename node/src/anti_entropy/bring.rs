@@ -74,7 +74,7 @@ impl Bringing<'_> {
         self.send_eviction_records(&evicted).await
     }
 
-    /// Has `holder` learn the [doubts](crate::doubts) that the receivers keep for it. It then evicts such values instead of sending them.
+    /// Gives `holder` the [doubts](crate::doubts) that the receivers keep for it. It then evicts such values instead of sending them.
     async fn forward_doubts(&self, holder: usize, held: &[Missing]) -> Option<()> {
         let replicas = &self.settle.replicas;
         let node = |place: usize| &self.view.member(self.group.owners[place]).node_id;

@@ -9,13 +9,15 @@ use crate::{
     options::Options,
     snapshot::{Agreed, Snapshot},
 };
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, hooks};
 use shoal_node::{RunningNode, limits};
 use shoal_proto::types::{Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The write that exhausts the reserve may exceed it by its own size. No load on a small memory has a larger one.
 const LAST_WRITE_BYTES: u64 = 80_000;
+/// So much beyond the reserve is promised to the edits that reads have to decide.
+const FINISHING_BYTES: u64 = 1 << 20;
 
 impl Cluster {
     /// What a node holds and may hold, if it runs.
@@ -23,8 +25,9 @@ impl Cluster {
         let (stats, store) = self.node(node).map(|it| (it.info().stats(), it.local().store.clone()))?;
         // Under any policy, guarded tombstones may have displaced all values. Only a held lock stays then.
         let has_reserve = store.can_fill_up() || stats.entries <= 1;
+        let decided = hooks::met()["edit decided beyond the reserve"].min(1) * FINISHING_BYTES;
         // A snapshot and a value that does not grow are admitted by their own bytes, whatever pages they begin.
-        let unforeseen = store.stats().overhead_bytes + LAST_WRITE_BYTES;
+        let unforeseen = store.stats().overhead_bytes + LAST_WRITE_BYTES + decided;
         let reserve =
             stats.max_bytes / 4 + 32 * stats.expiring + if store.can_fill_up() { unforeseen } else { 0 };
         let max_bytes = stats.max_bytes + if has_reserve { reserve } else { 0 };

@@ -17,6 +17,7 @@
 
 use super::*;
 use crate::limits::{FINISHING_BYTES, STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};
+use shoal_membership::hooks::sometimes;
 
 /// The reserve of the largest shard ends here, which leaves the arena room for one more round.
 const MOST_BYTES: u64 = STORE_SHARD_BYTES_MAX + 8 * 1024 * 1024;
@@ -140,6 +141,9 @@ impl Shard {
 
     /// Whether this owner takes an edit that a read has to decide.
     pub(crate) fn can_finish(&self) -> bool {
+        if self.overdraft() >= self.reserve() {
+            sometimes("edit decided beyond the reserve");
+        }
         self.overdraft() < self.reserve() + FINISHING_BYTES && self.used() < MOST_BYTES + self.limits.lent
     }
 
