@@ -10,6 +10,7 @@ use shoal_peer::message::{Doubt, GetDoubts, HashedKey, KeepDoubt, KeyPattern, Pe
 use shoal_proto::types::{Keyspace, NodeId, Tag, Trust, Version, Vnode};
 use std::{
     collections::BTreeMap,
+    panic::AssertUnwindSafe,
     sync::{Arc, Weak, atomic::AtomicU64},
 };
 use tokio::sync::watch;
@@ -32,7 +33,8 @@ pub(crate) struct Doubts {
 #[derive(Debug)]
 pub(super) struct Recorder {
     owner: NodeId,
-    doubts: Mutex<OfOwner>,
+    /// Programs may rely on `VnodeStates` being unwind safe.
+    doubts: AssertUnwindSafe<Mutex<OfOwner>>,
 }
 
 impl Recorder {
@@ -101,7 +103,7 @@ impl Doubts {
 
     /// Records the present doubts of `owner`, and the later ones until the recorder is dropped.
     pub(super) fn record(&self, owner: &NodeId) -> Arc<Recorder> {
-        let recorder = Arc::new(Recorder { owner: owner.clone(), doubts: Mutex::default() });
+        let recorder = Arc::new(Recorder { owner: owner.clone(), doubts: Default::default() });
         let mut recorders = self.recorders.lock();
         recorders.retain(|it| it.strong_count() > 0);
         recorders.push(Arc::downgrade(&recorder));
