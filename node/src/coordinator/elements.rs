@@ -80,7 +80,7 @@ impl Coordinator {
         elements: Elements,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
-        let job = if self.cluster_evicts() { Job::Search } else { Job::Get };
+        let job = if self.cluster_may_evict() { Job::Search } else { Job::Get };
         self.run(key.clone(), job(elements), options).await.got(0)
     }
 
@@ -92,7 +92,7 @@ impl Coordinator {
             |it: &&u16| view.member(**it).live && view.is_ready(**it) && self.replicas.can_ask(&view, **it);
         read.value.is_none()
             && read.outcome.tag.is_none()
-            && self.cluster_evicts()
+            && self.cluster_may_evict()
             && (read.outcome.answered as usize) < owners.filter(serves).count()
     }
 

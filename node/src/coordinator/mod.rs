@@ -243,8 +243,8 @@ impl Coordinator {
     }
 
     /// Whether an owner may have evicted a value that another one holds.
-    pub(crate) fn cluster_evicts(&self) -> bool {
-        self.replicas.local.cluster_evicts()
+    pub(crate) fn cluster_may_evict(&self) -> bool {
+        self.replicas.local.cluster_may_evict()
     }
 
     /// The cluster's time if the node knows it by now.

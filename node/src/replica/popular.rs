@@ -17,7 +17,10 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
     time::Duration,
 };
@@ -30,6 +33,8 @@ const BURST: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct Popularity {
     cluster_evicts: AtomicBool,
+    /// This node has just started, and asks the members whether they have evicted values.
+    is_asking: AtomicBool,
     /// The reports whose keys are being refetched.
     refetching: Arc<Semaphore>,
     /// Until when refetches have spent their budget.
@@ -43,13 +48,27 @@ pub(crate) struct Popularity {
 
 impl Popularity {
     pub(super) fn new() -> Self {
-        let (cluster_evicts, spent_until, refetched, refetched_bytes, sole_hits, wanted) = Default::default();
+        let (cluster_evicts, is_asking) = Default::default();
+        let (spent_until, refetched, refetched_bytes, sole_hits, wanted) = Default::default();
         let refetching = Arc::new(Semaphore::new(limits::REFETCHES));
-        Self { cluster_evicts, refetching, spent_until, refetched, refetched_bytes, sole_hits, wanted }
+        Self {
+            cluster_evicts,
+            is_asking,
+            refetching,
+            spent_until,
+            refetched,
+            refetched_bytes,
+            sole_hits,
+            wanted,
+        }
     }
 
     pub(crate) fn note_eviction(&self) {
         self.cluster_evicts.store(true, Relaxed);
+    }
+
+    pub(crate) fn set_asking(&self, is_asking: bool) {
+        self.is_asking.store(is_asking, Release);
     }
 
     /// How many values refetches have stored, and how many bytes they have brought.
@@ -136,6 +155,12 @@ impl LocalReplica {
     #[inline]
     pub(crate) fn cluster_evicts(&self) -> bool {
         self.vnodes.popularity.cluster_evicts.load(Relaxed) || self.store.lacks_evicted_values()
+    }
+
+    /// The same, or this node does not know yet. A request that would take a key for missing has to go by this.
+    #[inline]
+    pub(crate) fn cluster_may_evict(&self) -> bool {
+        self.vnodes.popularity.is_asking.load(Acquire) || self.cluster_evicts()
     }
 
     /// Whether `owner` may lack cold keys of `vnode` that the home has.

@@ -584,7 +584,7 @@ impl Driver {
             has_regions,
             owners,
             may_have_evicted: local.store.may_have_evicted()
-                || (local.cluster_evicts() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
+                || (local.cluster_may_evict() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
             void,
         };

@@ -355,6 +355,12 @@ impl Read {
         self.newest.filter(|version| self.evicted <= age(version).to_bits())
     }
 
+    /// Whether an owner has evicted some version of the key.
+    #[inline]
+    pub(super) fn has_eviction_record(&self) -> bool {
+        self.evicted != 0
+    }
+
     /// The version whose payload it has.
     pub(super) fn known(&self) -> Option<Version> {
         self.newest.filter(|version| self.has_payload || version.dead)

@@ -3,22 +3,40 @@
 use super::nothing_returns::{KEYS, NEVER, OFTEN, check_each, each, prepare, restart, start, wait_settled};
 use crate::{
     members::recovery::shoal,
-    support::cluster::{TestCluster, ask, eventually},
+    support::cluster::{TestCluster, ask, eventually, owners},
 };
 use shoal_proto::types::{Database, Vnode};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::TcpListener};
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
 async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
     let cluster = start(cluster).await;
-    check_each(&cluster, (0, "ALL"), KEYS, commands, replies).await;
+    fill_and_evict(&cluster, &[0, 1], commands, replies).await;
+    cluster
+}
+
+async fn fill_and_evict(cluster: &TestCluster, evicting: &[usize], commands: &str, replies: &str) {
+    check_each(cluster, (0, "ALL"), KEYS, commands, replies).await;
     let count = KEYS * replies.split("; ").count();
     eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == count)).await;
-    for i in 0..2 {
-        evict_all(&cluster, i).await;
+    for i in evicting {
+        evict_all(cluster, *i).await;
     }
-    wait_settled(&cluster, &[0, 1]).await;
-    cluster
+    wait_settled(cluster, evicting).await;
+}
+
+/// Starts node 3 as a gateway that no announcement reaches: the members dial the returned socket instead.
+async fn start_deaf_gateway(cluster: &mut TestCluster) -> TcpListener {
+    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut gateway = prepare(OFTEN).nodes.remove(0);
+    gateway.config.seeds.clone_from(&cluster.nodes[0].config.seeds);
+    gateway.config.advertise.grpc = deaf.local_addr().unwrap().to_string();
+    gateway.options = cluster.nodes[0].options.clone();
+    cluster.nodes.push(gateway);
+    cluster.start_node(3).await;
+    cluster.wait_ready().await;
+    eventually("it reaches all members", async || cluster.metric(3, "shoal_peers_up") == 3).await;
+    deaf
 }
 
 async fn evict_all(cluster: &TestCluster, node: usize) {
@@ -76,6 +94,24 @@ async fn a_single_slot_database_lists_them_whoever_leads_it() {
     let cluster = left_on_one_owner(cluster, "SET sole# v", "OK").await;
     assert_eq!(scan(&cluster, 0, "sole*").await.len(), KEYS);
     assert_eq!(ask::<Vec<String>>(&cluster.connect(1).await, "KEYS sole*").await.unwrap().len(), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_lists_them_in_a_single_slot_database_without_an_announcement() {
+    let mut cluster = prepare(OFTEN);
+    cluster.nodes.iter_mut().for_each(|node| node.options.single_slot_databases = vec![Database::default()]);
+    let mut cluster = start(cluster).await;
+    let members = Vec::from_iter(cluster.nodes.iter().map(|node| node.config.listen));
+    fill_and_evict(&cluster, &owners(&members, "sole0").await[..2], "SET sole# v", "OK").await;
+    let _deaf = start_deaf_gateway(&mut cluster).await;
+    assert_eq!(ask::<Vec<String>>(&cluster.connect(3).await, "KEYS sole*").await.unwrap().len(), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_finds_them_without_an_announcement() {
+    let mut cluster = left_on_one_owner(prepare(OFTEN), "SET source# v", "OK").await;
+    let _deaf = start_deaf_gateway(&mut cluster).await;
+    check_each(&cluster, (3, "ONE"), KEYS, "COPY source# copy#", "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -182,10 +218,17 @@ async fn two_owners_that_have_gone_on_without_each_other_keep_what_both_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_expiry_finds_an_edit_that_one_owner_has_just_evicted() {
-    let cluster = start(prepare(NEVER)).await;
-    check_each(&cluster, (0, "ALL"), KEYS, "HSET hash# a 1", "1").await;
-    eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == KEYS)).await;
-    evict_all(&cluster, 0).await;
-    check_each(&cluster, (0, "ONE"), KEYS, "EXPIRE hash# 3600", "1").await;
+async fn a_change_of_expiry_finds_an_edit_that_other_owners_have_just_evicted() {
+    // The gateway does not know that owners evict. It is misled only if the owner of the value answers last.
+    let count = 10 * KEYS;
+    for (coordinator, evicting) in [(0, 0..1), (3, 0..2)] {
+        let mut cluster = start(prepare(NEVER)).await;
+        let _deaf = start_deaf_gateway(&mut cluster).await;
+        check_each(&cluster, (0, "ALL"), count, "HSET hash# a 1", "1").await;
+        eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == count)).await;
+        for i in evicting {
+            evict_all(&cluster, i).await;
+        }
+        check_each(&cluster, (coordinator, "ONE"), count, "EXPIRE hash# 3600", "1").await;
+    }
 }

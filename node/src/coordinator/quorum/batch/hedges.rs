@@ -203,7 +203,7 @@ impl Driver<'_, '_> {
     #[inline]
     fn needed_home(&self) -> Option<Choice> {
         let Stage::Reading(read) = &self.request.stage else { return None };
-        let evicts = self.batch.coordinator.cluster_evicts();
+        let evicts = self.batch.coordinator.replicas.local.cluster_evicts();
         (read.found().is_none() && if evicts { read.asked() } else { read.answered() } > 0).then_some(())?;
         let (view, late, now) = (self.view(), self.late_owners(false), self.batch.began + self.batch.elapsed);
         let owner =

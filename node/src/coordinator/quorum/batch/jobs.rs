@@ -401,7 +401,9 @@ impl Driver<'_, '_> {
     fn needs_round_for_miss(&self, found: &Found) -> bool {
         let (coordinator, view, vnode) = (self.batch.coordinator, self.view(), self.request.vnode);
         let (owners, answered) = (view.owners(vnode), usize::from(found.answered));
-        if !coordinator.cluster_evicts() || mutant::active("expire_trusts_a_miss") {
+        if !(found.has_eviction_record || coordinator.cluster_may_evict())
+            || mutant::active("expire_trusts_a_miss")
+        {
             // A quorum's promise must not depend on the news that owners evict.
             return found.version.is_none()
                 && answered < owners.len()

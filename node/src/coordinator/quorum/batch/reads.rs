@@ -63,7 +63,7 @@ impl Driver<'_, '_> {
             || (job.builds_on_read()
                 && !is_led
                 && (coordinator.writes_to_minority(view, self.key(), &self.request.options)
-                    || coordinator.cluster_evicts()))
+                    || coordinator.cluster_may_evict()))
         {
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
             terms.slow = places_of(owners, |owner| view.is_slow(owner));
@@ -422,6 +422,7 @@ impl Driver<'_, '_> {
             answered: read.answered(),
             is_collection: read.is_collection && version.is_some_and(|it| !it.dead),
             is_agreed: read.mode == Mode::Brief,
+            has_eviction_record: read.has_eviction_record(),
             forgotten: version.is_none() && read.terms.floor.0.is_some(),
             ..Found::default()
         };

@@ -21,6 +21,8 @@ pub(in crate::coordinator) struct Found {
     /// All owners that have answered hold it.
     pub is_agreed: bool,
     pub repaired: bool,
+    /// An owner has answered with an eviction record.
+    pub has_eviction_record: bool,
     /// Nothing is there, though the caller's session has seen a version: it is settled that it is gone, or it was evicted, or died
     /// with its holders.
     pub forgotten: bool,

@@ -45,7 +45,7 @@ pub(super) fn lead(
     // A leader lists its own copies, and other owners may hold what it has evicted.
     let names_keys = plan.lists_keys();
     if (row.has(LISTS) && is_strict(frontend, session))
-        || (names_keys && frontend.coordination().cluster_evicts())
+        || (names_keys && frontend.coordination().cluster_may_evict())
     {
         return Ok(false);
     }
