@@ -154,6 +154,11 @@ impl LocalReplica {
                 Reply::CountKeys(self.store.keyspace_sizes().map(|it| it.entries).into())
             }
             Request::GetTierStats(_) => Reply::GetTierStats(self.tier_stats()),
+            // A node passes on no announcement, which would then outlive the restarts of all members.
+            Request::ClusterEvicts(_) if self.store.lacks_evicted_values() => {
+                Reply::ClusterEvicts(Some(true))
+            }
+            Request::ClusterEvicts(_) => Reply::ClusterEvicts((!self.cluster_may_evict()).then_some(false)),
             Request::AnnounceEviction(_) => {
                 self.vnodes.popularity.note_eviction();
                 Reply::AnnounceEviction(())

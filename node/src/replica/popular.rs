@@ -33,7 +33,7 @@ const BURST: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct Popularity {
     cluster_evicts: AtomicBool,
-    /// This node has just started, and asks the members whether they have evicted values.
+    /// This node has just started, and asks the members whether the cluster evicts.
     is_asking: AtomicBool,
     /// The reports whose keys are being refetched.
     refetching: Arc<Semaphore>,
@@ -157,7 +157,7 @@ impl LocalReplica {
         self.vnodes.popularity.cluster_evicts.load(Relaxed) || self.store.lacks_evicted_values()
     }
 
-    /// The same, or this node does not know yet. A request that would take a key for missing has to go by this.
+    /// Whether the cluster evicts, or this node does not know yet. A request has to go by this before it takes a key for missing.
     #[inline]
     pub(crate) fn cluster_may_evict(&self) -> bool {
         self.vnodes.popularity.is_asking.load(Acquire) || self.cluster_evicts()
@@ -166,7 +166,7 @@ impl LocalReplica {
     /// Whether `owner` may lack cold keys of `vnode` that the home has.
     #[inline]
     pub(crate) fn defers_to_home(&self, view: &ClusterView, vnode: Vnode, owner: Option<u16>) -> bool {
-        self.cluster_evicts() && home(view, vnode) != owner
+        self.cluster_may_evict() && home(view, vnode) != owner
     }
 
     /// The owners of `vnode` that may lack the cold keys which a quorum has written.

@@ -4,12 +4,11 @@
 
 use super::{IDLE, TIMEOUT};
 use crate::replica::Replicas;
-use futures::future::join_all;
-use shoal_peer::message::{AnnounceEviction, LacksEvicted, PeerError};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use shoal_peer::message::{AnnounceEviction, ClusterEvicts, PeerError};
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::{Instant, sleep_until};
 
-/// How long a node that starts waits for a member's answer. With 0.1.4 a member gives none, but makes its announcement meanwhile.
+/// How long a node that starts waits for a member's answer. If no member knows, it then relies on announcements.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Once this node has evicted a value, before or after its start, tells that to each living node, and again to each that has been away.
@@ -38,36 +37,66 @@ pub(super) async fn announce(Replicas { local, peers }: &Replicas) {
     }
 }
 
-/// Ends the time after a start in which this node has to assume that the cluster evicts.
+/// Ends the time after a start in which this node has to assume that the cluster evicts. One member that knows is enough.
 pub(super) async fn ask_members(replicas: &Replicas) {
     let (mut views, popularity) = (replicas.local.cluster.subscribe(), &replicas.local.vnodes.popularity);
     let Ok(view) = views.wait_for(|view| view.record().is_some()).await.map(|view| view.clone()) else {
         return;
     };
-    let deadline = Instant::now() + PATIENCE;
-    let ask = async |member| match replicas.ask(member, LacksEvicted, PATIENCE).await {
-        Ok(true) => popularity.note_eviction(),
-        Ok(false) => {}
-        Err(_) => sleep_until(deadline).await,
-    };
-    join_all(Vec::from_iter(view.members().iter().map(|member| ask(&member.node_id)))).await;
+    let members = view.members().iter().map(|member| &member.node_id);
+    let mut replies =
+        FuturesUnordered::from_iter(members.map(|it| replicas.ask(it, ClusterEvicts, PATIENCE)));
+    while let Some(reply) = replies.next().await {
+        match reply {
+            Ok(Some(true)) => popularity.note_eviction(),
+            Ok(Some(false)) => {}
+            Ok(None) | Err(_) => continue,
+        }
+        break;
+    }
     popularity.set_asking(false);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::assembly::testing::TestNode;
+    use crate::{
+        assembly::testing::{NOW, TestNode},
+        test_support::put_value,
+    };
+    use futures::FutureExt as _;
+
+    /// Has `node` ask as after a start. Returns whether it takes the cluster to evict then.
+    async fn learns(node: &TestNode) -> bool {
+        let local = &node.replicas().local;
+        local.vnodes.popularity.set_asking(true);
+        assert!(local.cluster_may_evict());
+        ask_members(node.replicas()).await;
+        local.cluster_may_evict()
+    }
 
     #[tokio::test]
-    async fn a_node_that_starts_assumes_evictions_until_all_members_have_answered_or_had_their_time() {
+    async fn a_node_that_starts_learns_of_evictions_only_from_a_member_that_lacks_values() {
         let nodes = TestNode::cluster(3, 3).await;
-        let (replicas, began) = (nodes[0].replicas(), Instant::now());
-        nodes[0].unplug(nodes[2].id());
-        replicas.local.vnodes.popularity.set_asking(true);
-        assert!(replicas.local.cluster_may_evict() && !replicas.local.cluster_evicts());
+        let locals = [1, 2].map(|it| &nodes[it].replicas().local);
+        locals.iter().for_each(|local| local.vnodes.popularity.note_eviction());
+        assert!(!learns(&nodes[0]).await);
 
-        ask_members(replicas).await;
-        assert!(began.elapsed() >= PATIENCE && !replicas.local.cluster_may_evict());
+        put_value(locals[1], "evicted");
+        locals[1].store.set_max_bytes(1);
+        while !locals[1].store.lacks_evicted_values() {
+            locals[1].store.expire(NOW, 100);
+        }
+        assert!(learns(&nodes[0]).await);
+    }
+
+    #[tokio::test]
+    async fn a_member_vouches_that_nobody_evicts_only_once_it_has_asked_itself() {
+        let node = TestNode::alone();
+        let reply = || node.replicas().ask(node.id(), ClusterEvicts, PATIENCE).now_or_never();
+        node.replicas().local.vnodes.popularity.set_asking(true);
+        assert_eq!(reply(), Some(Ok(None)));
+        ask_members(node.replicas()).await;
+        assert_eq!(reply(), Some(Ok(Some(false))));
     }
 }

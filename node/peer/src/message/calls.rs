@@ -161,6 +161,8 @@ calls! {
     /// The same for the versions that have changed or expired `above` a change tag.
     41 ListChanges { walk: Walk, above: Option<Tag> } -> Option<Changes>;
 
+    /// True if the node has evicted values, and false if it knows that no member has.
+    49 ClusterEvicts -> Option<bool>;
     /// Tells that the caller has evicted values, so that the owners of a key may no longer all hold it.
     50 AnnounceEviction -> ();
     /// Names keys that have become `popular` on the caller. The reply says which of the `sampled` ones the node holds.

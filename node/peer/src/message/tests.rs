@@ -116,6 +116,7 @@ fn samples() -> Vec<(Request, Reply)> {
             Reply::FindExtraCopies(vec![true]),
         ),
         (NoteQuorum { key: (Vnode(3), 7) }.into(), Reply::NoteQuorum(())),
+        (ClusterEvicts.into(), Reply::ClusterEvicts(Some(false))),
         (LacksEvicted.into(), Reply::LacksEvicted(true)),
         (LacksDeclined { vnodes: vec![Vnode(3)] }.into(), Reply::LacksDeclined(true)),
         (KeepDoubt { doubt: doubt.clone() }.into(), Reply::KeepDoubt(())),

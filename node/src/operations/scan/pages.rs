@@ -216,7 +216,7 @@ impl Scanner {
         Some(Page {
             keys,
             end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)),
-            lacks_evicted: answer_or(evicted, self.replicas.local.cluster_evicts())?,
+            lacks_evicted: answer_or(evicted, self.replicas.local.cluster_may_evict())?,
             lacks_declined: answer_or(declined, false)?,
         })
     }
