@@ -66,7 +66,7 @@ mod tests {
     };
     use futures::FutureExt as _;
 
-    /// Has `node` ask as after a start. Returns whether it takes the cluster to evict then.
+    /// Whether `node` takes the cluster to evict once it has asked, as after a start.
     async fn learns(node: &TestNode) -> bool {
         let local = &node.replicas().local;
         local.vnodes.popularity.set_asking(true);

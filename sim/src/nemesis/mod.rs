@@ -149,6 +149,8 @@ impl Nemesis {
                 Step::Wait(_) | Step::AwaitCrash(_) => self.unless_stopped(self.cluster.apply(step)).await,
                 Step::Kill(node) | Step::Stop(node) if !ready => spared.push(node),
                 Step::Start(node) if spared.contains(&node) => {}
+                // Leaps add up in the cluster's time, and no node can notice that. They must not carry it past the judges' bound.
+                Step::Leap(node, _) if self.is_far_ahead(node) => {}
                 // Not even to stop are these cut short. If one fails, no other node may lose its memory now.
                 Step::AwaitReady(_) | Step::Stop(_) => ready = self.cluster.0.take_on(key, step).await,
                 // Nor are changes of members: one that has begun comes to its end, whoever watches.
@@ -161,6 +163,12 @@ impl Nemesis {
             hooks::sometimes("paused node returned");
         }
         self.world.journal.end_incident(incident, self.world.journal.now().max(settled));
+    }
+
+    fn is_far_ahead(&self, node: usize) -> bool {
+        let World { cluster, journal, .. } = &*self.world;
+        let time = cluster.node(node).and_then(|it| it.local().now().checked_add(Options::CLOCK_BOUND / 2));
+        time > Some(cluster.fastest_time(journal.now()))
     }
 
     fn is_done(&self, lane: &str) -> bool {
