@@ -1,7 +1,7 @@
 //! The limit and the policy under which a snapshot was written, and whether they had cost the store any value.
 
 use super::SnapshotError;
-use crate::store::{RoomSince, Store};
+use crate::store::{EvictionPolicy, MemoryPolicy, RoomSince, Store};
 use prost::Message;
 
 /// Fields that follow those of the head.
@@ -14,6 +14,16 @@ struct HeadAppendix {
     /// The opposite of [`Store::may_have_evicted`].
     #[prost(bool, tag = "103")]
     is_whole: bool,
+    /// [`Store::lacks_evicted_values`]. 0.1.4 does not write it.
+    #[prost(bool, optional, tag = "104")]
+    lacks_evicted: Option<bool>,
+}
+
+impl HeadAppendix {
+    fn lacks_evicted_values(&self) -> bool {
+        let evicts = |policy| policy != MemoryPolicy::AllKeys(EvictionPolicy::NoEviction);
+        self.lacks_evicted.unwrap_or(!self.is_whole && MemoryPolicy::named(&self.policy).is_some_and(evicts))
+    }
 }
 
 /// The appendix of the head.
@@ -24,7 +34,9 @@ pub(super) fn save(store: &Store) -> Vec<u8> {
 /// Compares `store` with the one that has written `head`, whose gaps it inherits.
 pub(super) fn load(head: &[u8], store: &Store) -> Result<RoomSince, SnapshotError> {
     let (then, now) = (HeadAppendix::decode(head)?, of(store));
-    if !then.is_whole {
+    if then.lacks_evicted_values() {
+        store.note_earlier_evictions();
+    } else if !then.is_whole {
         store.note_gap();
     }
     Ok(match then.max_bytes {
@@ -39,5 +51,20 @@ fn of(store: &Store) -> HeadAppendix {
         max_bytes: Some(store.stats().max_bytes),
         policy: store.memory_policy().name().into(),
         is_whole: !store.may_have_evicted(),
+        lacks_evicted: Some(store.lacks_evicted_values()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gaps_of_an_older_snapshot_are_evictions_only_if_it_names_a_policy_that_evicts() {
+        let lacks_evicted = |(policy, is_whole): (&str, bool)| {
+            HeadAppendix { policy: policy.into(), is_whole, ..HeadAppendix::default() }.lacks_evicted_values()
+        };
+        let heads = [("lru", false), ("lru", true), ("noeviction", false), ("", false)];
+        assert_eq!(heads.map(lacks_evicted), [true, false, false, false]);
     }
 }

@@ -34,6 +34,8 @@ pub(crate) struct Agreement {
     evicts_shared_keys: AtomicBool,
     /// See [`Store::is_whole`].
     has_gaps: AtomicBool,
+    /// It has gaps from before its start that a policy which evicts has left.
+    had_evicted: AtomicBool,
     pub(crate) roles: Roles,
 }
 
@@ -50,6 +52,7 @@ impl Agreement {
             doubts,
             evicts_shared_keys,
             has_gaps,
+            had_evicted: false.into(),
             roles: Roles::new(vnodes),
         }
     }
@@ -134,11 +137,19 @@ impl Store {
         self.agreement.has_gaps.load(Relaxed)
     }
 
-    /// Whether it may lack values under a policy that evicts, so that even a quorum of the owners may lack one.
+    /// Whether it may lack values because its policy evicts, or an earlier one did, so that even a quorum of the owners may lack one.
     #[doc(hidden)]
     #[inline]
     pub fn lacks_evicted_values(&self) -> bool {
-        self.may_have_evicted() && self.layout.policy.spared() != Spared::All
+        self.may_have_evicted()
+            && (self.layout.policy.spared() != Spared::All || self.agreement.had_evicted.load(Relaxed))
+    }
+
+    /// Notes that it [lacks evicted values](Self::lacks_evicted_values) from before its start, whatever its policy is now.
+    #[doc(hidden)]
+    pub fn note_earlier_evictions(&self) {
+        raise(&self.agreement.had_evicted);
+        self.note_gap();
     }
 
     /// Whether it has run out of memory since it [shares its keys](Self::share_keys).

@@ -5,6 +5,7 @@ use crate::{
     members::recovery::shoal,
     support::cluster::{TestCluster, ask, eventually, owners},
 };
+use shoal_node::store::{EvictionPolicy, MemoryPolicy};
 use shoal_proto::types::{Database, Vnode};
 use std::{collections::BTreeSet, net::TcpListener};
 
@@ -85,6 +86,22 @@ async fn listings_and_backups_find_them_after_all_nodes_have_restarted() {
     let keys: Vec<String> = ask(&client, &format!("CLUSTER GETKEYSINSLOT {slot} 9")).await.unwrap();
     assert!(keys.contains(&"sole1".into()));
     assert_eq!(backup(&cluster).await, (Some(0), KEYS));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn listings_and_backups_find_them_after_a_change_to_noeviction() {
+    let mut cluster = left_on_one_owner(prepare(OFTEN), "SET sole# v", "OK").await;
+    let policy = MemoryPolicy::AllKeys(EvictionPolicy::NoEviction);
+    cluster.nodes.iter_mut().for_each(|node| node.options.memory_policy = Some(policy));
+    // The second start loads snapshots that were written under the new policy.
+    for _ in 0..2 {
+        for i in 0..3 {
+            cluster.stop_node(i).await;
+        }
+        cluster = start(cluster).await;
+        assert_eq!(scan(&cluster, 0, "sole*").await.len(), KEYS);
+        assert_eq!(backup(&cluster).await, (Some(0), KEYS));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
