@@ -180,7 +180,8 @@ fn the_judges_of_stalls_and_of_edits_at_one_catch_their_deliberate_bugs() {
         ("write_past_leader", "without_a_fault_every_answer", "is not exact"),
         ("skip_leader_when_stale", "an_edit_builds_on_the_write", "has missed a write"),
         ("read_lagging_copy", "without_a_fault_every_answer", "missed its own edit"),
-        ("lead_without_handover", "two_leaders_that_both", "an edit is lost"),
+        // The seed decides whether an edit is lost first, or runs twice.
+        ("lead_without_handover", "two_leaders_that_both", "an edit "),
         ("lead_without_comparing", "a_killed_leader_loses", "an edit is lost"),
         ("outlive_leader_lease", "a_leader_that_is_cut_off", "without its lease"),
         ("lock_in_place", "a_leader_that_is_cut_off", "granted a lock"),
