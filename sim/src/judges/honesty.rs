@@ -47,7 +47,13 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
     let lie = promised.iter().find(|(call, it)| call.fate != Fate::Done && !is_excused(call, it.via));
     let lie =
         lie.map(|(call, _)| run.blame("honesty", "the checks promise a quorum for all keys", call, None));
-    let answered = Share::of(promised.iter(), |(call, _)| call.fate == Fate::Done);
+    // The simulator refuses a connection whose first packet it loses, and a whole pipeline fails without having reached a node.
+    let is_unsent = |call: &Entry| {
+        call.text.ends_with("connection refused")
+            && outages.iter().any(|it| it.kind == Loss && it.from <= call.to && call.from < it.to)
+    };
+    let sent = promised.iter().filter(|(call, _)| !is_unsent(call));
+    let answered = Share::of(sent, |(call, _)| call.fate == Fate::Done);
     lie.into_iter().chain(below(&[("calls with a promised quorum succeeded", answered, FLOOR)])).collect()
 }
 
