@@ -54,7 +54,7 @@ impl Share {
 pub struct Usefulness {
     /// QUORUM operations that succeeded.
     pub quorum: Share,
-    /// Those among them during which the level's tolerance was not exceeded.
+    /// Those among them during which the level's tolerance was not exceeded, and whose connection packet loss has not broken.
     pub tolerated: Share,
     /// Answered reads that found a value.
     pub hits: Share,
@@ -75,7 +75,10 @@ pub fn measure(evidence: &Evidence) -> Usefulness {
             matches!(write.answer, Answer::Acknowledged { superseded_by: Some(_), .. })
         }),
         quorum: Share::of(quorum(), succeeded),
-        tolerated: Share::of(quorum().filter(|operation| is_tolerated(evidence, operation, 0)), succeeded),
+        tolerated: Share::of(
+            quorum().filter(|it| is_tolerated(evidence, it, 0) && !is_dropped(evidence, it)),
+            succeeded,
+        ),
         hits: Share::of(answered_reads, |read| matches!(read.answer, Answer::Hit { .. })),
     }
 }
@@ -109,10 +112,18 @@ pub(crate) fn check_atomic(evidence: &Evidence, atomic: impl Iterator<Item = Ope
 /// Whether the connection of a client broke that has no retries, or uses them up under heavy loss. In the simulator one lost
 /// packet breaks it, whatever the nodes do.
 fn lost_contact(evidence: &Evidence, operation: &Operation) -> bool {
-    const BROKEN: [&str; 2] = ["transport error", "connection refused"];
+    (operation.via.is_some() && is_broken(operation)) || is_dropped(evidence, operation)
+}
+
+/// Whether its connection broke during a fault that loses packets.
+fn is_dropped(evidence: &Evidence, operation: &Operation) -> bool {
     let is_loss = |it: &Incident| it.kind == FaultKind::Loss && it.overlaps(operation.start, operation.end);
-    (operation.via.is_some() || evidence.incidents.iter().any(is_loss))
-        && matches!(&operation.answer, Answer::Failed { error, .. } if BROKEN.iter().any(|text| error.ends_with(text)))
+    is_broken(operation) && evidence.incidents.iter().any(is_loss)
+}
+
+fn is_broken(operation: &Operation) -> bool {
+    const BROKEN: [&str; 2] = ["transport error", "connection refused"];
+    matches!(&operation.answer, Answer::Failed { error, .. } if BROKEN.iter().any(|text| error.ends_with(text)))
 }
 
 pub(crate) fn below(floors: &[(&str, Share, f64)]) -> Vec<Violation> {
