@@ -6,7 +6,7 @@
 name: shoal
 
 x-node: &node
-  image: ${SHOAL_IMAGE:-shoal:0.1.5}
+  image: ${SHOAL_IMAGE:-shoal:0.1.6}
   command: [serve]
   mem_limit: 1g
   read_only: true

@@ -18,7 +18,7 @@ use std::fmt;
 /// The lowest peer protocol this node speaks.
 pub const PROTOCOL_LOWEST: u32 = 4;
 /// The highest peer protocol this node speaks.
-pub const PROTOCOL_HIGHEST: u32 = 5;
+pub const PROTOCOL_HIGHEST: u32 = 6;
 /// The release that speaks both the lowest protocol and the one before it.
 const UPGRADE_THROUGH: &str = "0.1.3";
 /// The first protocol whose streams remember scripts, and whose edits in place have compact patches.
