@@ -420,6 +420,11 @@ impl Entries {
         vnode.into_iter().for_each(|vnode| self.count_spared(at, vnode, u64::wrapping_add));
     }
 
+    /// See [`Order::move_last`].
+    pub(super) fn move_last(&mut self, at: Loc) {
+        self.order.move_last(&mut self.arena, &mut self.ends, at);
+    }
+
     /// Makes an entry the first of a list by use: by a mere note where it is in it already. Returns whether it was not
     /// used in this turn of the list before.
     pub(super) fn refresh(&mut self, at: Loc, list: usize) -> bool {

@@ -52,6 +52,14 @@ impl Ends {
         self.0[list][0] = at;
     }
 
+    pub(super) fn push_last(&mut self, arena: &mut Arena, chain: Chain, list: usize, at: Loc) {
+        let (end, last) = (Loc::end(list), self.0[list][1]);
+        self.set(arena, chain, at, 0, end);
+        self.set(arena, chain, at, 1, last);
+        self.set(arena, chain, last, 0, at);
+        self.0[list][1] = at;
+    }
+
     pub(super) fn remove(&mut self, arena: &mut Arena, chain: Chain, at: Loc) {
         let [next, prev] = self.links(arena, chain, at);
         self.set(arena, chain, next, 1, prev);

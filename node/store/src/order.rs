@@ -76,6 +76,13 @@ impl Order {
         }
     }
 
+    /// Makes an entry the last of the list by arrival in which it is.
+    pub(super) fn move_last(&self, arena: &mut Arena, ends: &mut Ends, at: Loc) {
+        let chain = self.newest(record::list(arena.slot(at)));
+        ends.remove(arena, Chain::Order, at);
+        ends.push_last(arena, Chain::Order, chain, at);
+    }
+
     /// Makes an entry the first of the list by use in which it is, by a note; returns whether it had none of this turn.
     pub(super) fn note(
         &mut self,

@@ -224,6 +224,7 @@ impl Shard {
         holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
+        self.copies.iter_mut().for_each(|copies| copies.keeps_share = cause == Cause::User);
         self.put_within(None, place, entry, cause, holders, now)
     }
 
@@ -638,6 +639,9 @@ impl Shard {
             Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => self.list_of_tombstone(&new.fields),
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
+        if cause == Cause::Rebuild {
+            self.note_rebuilt(at, new.hash);
+        }
         self.note_added(new);
         self.prefixes.add(&self.entries, at);
         self.wheel.add(&mut self.entries, at);

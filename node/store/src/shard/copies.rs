@@ -3,7 +3,8 @@
 //! The [role](Role) of this owner and the level of a key's last change decide whether the policy gets its value. Two lists stand beside
 //! those of the policy, so the rules are the same under each. A read that this copy serves hands a value of either to the policy.
 //!
-//! - An *extra copy* is one that the role does not keep, and that nobody has read here since its last change. These go first.
+//! - An *extra copy* is one that the role does not keep, and that nobody has read here since its last change. These go first. They
+//!   keep a tenth of the memory only against the writes of clients, so one that another owner has brought displaces no other value.
 //! - A [popular](crate::recent_hits) value that would be evicted waits in the other list until its mark ends.
 
 use super::*;
@@ -15,6 +16,9 @@ use crate::{
     recent_hits::RecentHits,
 };
 
+/// The most extra copies that one search for a victim hands to the policy.
+const PROMOTED: usize = 32;
+
 /// What a shard knows of the reads of all owners.
 pub(super) struct Copies {
     lists: CopyLists,
@@ -22,6 +26,8 @@ pub(super) struct Copies {
     pub(super) bursts: Bursts,
     /// What the other owners have yet to be told. `None` until the node first asks for it.
     pub(super) unreported: Option<Hits>,
+    /// The last write came from a client, so extra copies keep [their share](EXTRA_PERCENT).
+    pub(super) keeps_share: bool,
 }
 
 impl Shard {
@@ -29,7 +35,8 @@ impl Shard {
     pub(crate) fn share_keys(&mut self, lists: CopyLists) {
         if self.copies.is_none() {
             let recent = RecentHits::new(self.limits.bytes / RECENT_HITS_PART);
-            self.copies = Some(Copies { lists, recent, bursts: Bursts::default(), unreported: None });
+            let bursts = Bursts::default();
+            self.copies = Some(Copies { lists, recent, bursts, unreported: None, keeps_share: true });
             self.shed_for_table();
         }
     }
@@ -82,9 +89,7 @@ impl Shard {
                 // On flash it is as safe, and leaves the memory to the values that are read here.
                 return if self.flash.is_some() { lists.extra } else { lists.popular };
             }
-            // The first use of a key is its write.
-            let was_read_elsewhere = || cause == Cause::Rebuild && self.policy.uses(new.hash) > Some(1);
-            if new.is_extra && !was_read_elsewhere() {
+            if new.is_extra {
                 return lists.extra;
             }
         }
@@ -93,6 +98,17 @@ impl Shard {
             self.look_for_loss(new.hash);
         }
         self.policy.list_of_new(new.hash, cause == Cause::User)
+    }
+
+    /// Has an extra copy from a rebuild go before those that were read on their source.
+    pub(super) fn note_rebuilt(&mut self, at: Loc, hash: u64) {
+        // The first use of a key is its write.
+        if self.copies.as_ref().is_some_and(|copies| self.entries.list(at) == copies.lists.extra)
+            && self.policy.uses(hash).is_some_and(|uses| uses <= 1)
+            && self.popular_hits(hash).is_none()
+        {
+            self.entries.move_last(at);
+        }
     }
 
     /// Moves a value in memory that `new` has just overwritten to where that belongs.
@@ -159,7 +175,10 @@ impl Shard {
         let copies = self.copies.as_mut()?;
         copies.recent.age(1);
         self.agreement.note_shared_eviction();
-        let CopyLists { extra, popular } = copies.lists;
+        let (CopyLists { extra, popular }, keeps_share) = (copies.lists, copies.keeps_share);
+        if !keeps_share && let Some(copy) = self.oldest_extra(extra) {
+            return Some(copy);
+        }
         if let Some((at, hash)) = self.oldest(popular) {
             if self.popular_hits(hash).is_none()
                 || self.entries.sum(popular).bytes > self.share(capacity, POPULAR_PERCENT)
@@ -174,7 +193,7 @@ impl Shard {
         let Sum { count, bytes } = self.entries.sum(extra);
         if count > 1 && (is_exhausted || bytes > self.share(capacity, EXTRA_PERCENT)) {
             for _ in 0..=edited::KEYS {
-                let (at, hash) = self.oldest(extra)?;
+                let (at, hash) = self.oldest_extra(extra)?;
                 if is_exhausted || !self.edited.protects(hash) {
                     return Some((at, hash));
                 }
@@ -183,6 +202,19 @@ impl Shard {
             }
         }
         is_exhausted.then(|| self.oldest(popular))?
+    }
+
+    /// The last of the list of `extra` copies that still is one. This owner may have become the home of others since they came.
+    #[inline]
+    fn oldest_extra(&mut self, extra: usize) -> Option<(Loc, u64)> {
+        for _ in 0..PROMOTED {
+            let (at, hash) = self.oldest(extra)?;
+            if self.is_dispensable(at) {
+                return Some((at, hash));
+            }
+            self.promote(at, hash);
+        }
+        None
     }
 
     /// The victim where the policy has none.

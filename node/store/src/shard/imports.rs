@@ -29,6 +29,8 @@ impl Shard {
         }
         // A key that is here already should not stay stale.
         let is_spared = known.is_some_and(|at| self.entries.list(at) == SPARED);
+        // It stands for the write of a client.
+        self.copies.iter_mut().for_each(|copies| copies.keeps_share = true);
         match self.put_within(
             Some(if is_spared { Allowance::Reserve } else { Allowance::Limit }),
             place,

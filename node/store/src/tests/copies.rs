@@ -77,6 +77,48 @@ fn extra_copies_stay_while_there_is_room_and_then_go_before_all_others() {
 }
 
 #[test]
+fn no_extra_copy_from_another_owner_displaces_a_value_of_the_home() {
+    let entry = value(1, LATER, vec![0; 400]);
+    for cause in [Cause::Rebuild, Cause::Repair, Cause::Round, Cause::Hint] {
+        for ((policy, store), (_, alone)) in each_by_use().zip(each_by_use()) {
+            write(&alone, HERE, &keys("home", 2 * VALUES));
+            let home = keys("home", alone.stats().entries as usize * 97 / 100);
+            for (number, key) in home.iter().enumerate() {
+                store.put(HERE, key, entry.clone(), Cause::Rebuild, NOW);
+                for extra in keys(&format!("extra{number}:"), 2) {
+                    store.inherit_uses(store.hash(&extra), 3);
+                    store.put(THERE, &extra, entry.clone(), cause, NOW);
+                }
+            }
+            store.check();
+            assert_eq!(count_held(&store, HERE, &home), home.len(), "{policy}: {cause:?}");
+        }
+    }
+}
+
+#[test]
+fn of_the_extra_copies_that_a_rebuild_brings_those_stay_that_were_read_on_their_source() {
+    let (store, read) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu)), keys("read", 100));
+    read.iter().for_each(|key| store.inherit_uses(store.hash(key), 3));
+    for key in read.iter().chain(&keys("unread", 2 * VALUES)) {
+        store.put(THERE, key, value(1, LATER, vec![0; 400]), Cause::Rebuild, NOW);
+    }
+    store.check();
+    assert_eq!(count_held(&store, THERE, &read), read.len());
+}
+
+#[test]
+fn an_owner_that_becomes_the_home_keeps_what_were_its_extra_copies() {
+    for (policy, store) in each_by_use() {
+        let inherited = keys("inherited", VALUES / 100);
+        write(&store, THERE, &inherited);
+        store.share_keys(|vnode| if vnode == THERE { Role::Home } else { Role::Other });
+        write(&store, HERE, &keys("flood", 2 * VALUES));
+        assert_eq!(count_held(&store, THERE, &inherited), inherited.len(), "{policy}");
+    }
+}
+
+#[test]
 fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
     let text = |text: &'static str| Value::new(text).unwrap();
     let set = |second| value(second, LATER, "a");
