@@ -211,13 +211,7 @@ impl Core {
                 .in_background(),
             Worker::new(
                 "second-copies",
-                second_copies::run(
-                    replicas.clone(),
-                    self.regions.clone(),
-                    live.clone(),
-                    metrics.clone(),
-                    shutdown.clone(),
-                ),
+                second_copies::run(replicas.clone(), self.regions.clone(), metrics.clone(), shutdown.clone()),
             ),
             Worker::new("doubts", doubts::run(replicas.clone(), shutdown.clone())),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),

@@ -3,7 +3,7 @@
 use super::{FenceCheck, LocalReplica, listing::list_keys, postponed::Postponed};
 use crate::store::{Loads, Wanted};
 use shoal_peer::{
-    message::{NoteQuorum, RenewLease, Reply, Request, RevokeLeases},
+    message::{RenewLease, Reply, Request, RevokeLeases},
     round::Intent,
 };
 use shoal_proto::types::{Fence, Refusal, ReplicaAnswer, ReplicaOp, Trust};
@@ -172,10 +172,7 @@ impl LocalReplica {
             Request::LacksEvicted(_) if crate::mutant::active("list_by_volatile_flag") => {
                 Reply::LacksEvicted(self.store.stats().evictions > 0)
             }
-            Request::NoteQuorum(NoteQuorum { key: (vnode, hash) }) => {
-                self.store.note_quorum(*vnode, *hash);
-                Reply::NoteQuorum(())
-            }
+            Request::NoteQuorum(_) => Reply::NoteQuorum(()),
             Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),
             Request::LacksDeclined(call) => {
                 Reply::LacksDeclined(call.vnodes.iter().any(|vnode| self.vnodes.declined.contains(*vnode)))

@@ -450,7 +450,9 @@ impl LocalReplica {
         cause: Cause,
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
-        self.write_as(view, vnode, key, entry, (cause, Holders::of(cause)), now)
+        let is_at_one = cause == Cause::User && entry.quorum_mark() == Some(false);
+        let holders = if is_at_one { Holders::Several } else { Holders::of(cause) };
+        self.write_as(view, vnode, key, entry, (cause, holders), now)
     }
 
     /// The same for a client's write whose level is known.

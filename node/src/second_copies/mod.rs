@@ -20,7 +20,6 @@ use crate::{
     mutant,
     region::Regions,
     replica::{Replicas, owners},
-    runtime_config::RuntimeConfig,
 };
 use futures::future::join5;
 use shoal_membership::ClusterView;
@@ -37,7 +36,6 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) fn run(
     replicas: Replicas,
     regions: Option<Arc<Regions>>,
-    live: Arc<RuntimeConfig>,
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> {
@@ -46,7 +44,7 @@ pub(crate) fn run(
     async move {
         let replicas = &replicas;
         let work = join5(
-            roles::follow(replicas, live),
+            roles::follow(replicas),
             evictions::announce(replicas),
             evictions::ask_members(replicas),
             reports::send_each(replicas, regions.as_deref(), &metrics),

@@ -1,32 +1,15 @@
-//! Tells the store which cold keys it keeps: its role in each vnode, and the default levels of keys.
+//! Tells the store which cold keys it keeps: its role in each vnode.
 
 use super::{IDLE, TIMEOUT};
-use crate::{
-    replica::{Replicas, Role, owners, pacing::rest_after},
-    runtime_config::RuntimeConfig,
-};
+use crate::replica::{Replicas, Role, owners, pacing::rest_after};
 use futures::future::{join, join_all};
-use shoal_membership::ClusterView;
 use shoal_peer::message::{LacksEvicted, PeerError};
-use shoal_proto::types::{Consistency, Version};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use tokio::sync::watch;
 
-pub(super) async fn follow(replicas: &Replicas, live: Arc<RuntimeConfig>) {
-    let (cluster, store) = (replicas.local.cluster.clone(), &replicas.local.store);
-    store.follow_default_levels(move |key, version| takes_quorum(&cluster.glance(), &live, key, version));
+pub(super) async fn follow(replicas: &Replicas) {
     let (found, has_old_nodes) = watch::channel(false);
     join(follow_views(replicas, has_old_nodes), find_old_nodes(replicas, found)).await;
-}
-
-/// Whether a request that names no level takes a quorum to make such a `version` of `key`.
-fn takes_quorum(view: &ClusterView, live: &RuntimeConfig, key: &[u8], version: &Version) -> bool {
-    let Some(settings) = view.record().map(|record| record.settings()) else { return true };
-    let level = match version.ballot() {
-        Some(_) => settings.edit_levels_of(key).edit.unwrap_or(Consistency::Quorum),
-        None => settings.level_of(key, |levels| levels.write).unwrap_or_else(|| live.write_consistency()),
-    };
-    level != Consistency::One
 }
 
 async fn follow_views(Replicas { local, .. }: &Replicas, mut has_old_nodes: watch::Receiver<bool>) {

@@ -31,15 +31,19 @@ struct SavedString {
     summary: Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
     bytes: Vec<u8>,
+    /// Absent from 0.1.5.
+    #[prost(bool, optional, tag = "5")]
+    is_quorum: Option<bool>,
 }
 
 /// The appendix of a page.
 pub(super) fn save(strings: Vec<Compressed>) -> Vec<u8> {
-    let saved = |Compressed { key, rank, summary, bytes }| SavedString {
+    let saved = |Compressed { key, rank, summary, bytes, is_quorum }| SavedString {
         key: key.into_bytes(),
         version: rank.into(),
         summary,
         bytes,
+        is_quorum: Some(is_quorum),
     };
     PageAppendix { strings: strings.into_iter().map(saved).collect() }.encode_to_vec()
 }
@@ -48,9 +52,10 @@ pub(super) fn save(strings: Vec<Compressed>) -> Vec<u8> {
 pub(super) fn load(page: &[u8], vnode: Vnode, restore: &Restore<'_>) -> Result<u64, SnapshotError> {
     let strings = PageAppendix::decode(page)?.strings;
     let count = strings.len() as u64;
-    for SavedString { key, version, summary, bytes } in strings {
+    for SavedString { key, version, summary, bytes, is_quorum } in strings {
         let key = Key::new(key).map_err(|_| SnapshotError::Damaged)?;
-        let string = Compressed { key, rank: version.try_into()?, summary, bytes };
+        let is_quorum = is_quorum.unwrap_or(true);
+        let string = Compressed { key, rank: version.try_into()?, summary, bytes, is_quorum };
         restore.put_compressed(vnode, string).ok_or(SnapshotError::Damaged)?;
     }
     Ok(count)

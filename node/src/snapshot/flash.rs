@@ -47,6 +47,9 @@ struct SavedStub {
     version: replica::Version,
     #[prost(bytes = "vec", tag = "3")]
     stub: Vec<u8>,
+    /// Absent from 0.1.5.
+    #[prost(bool, optional, tag = "4")]
+    is_quorum: Option<bool>,
 }
 
 /// The appendix of the head; empty without flash.
@@ -89,6 +92,7 @@ pub(super) fn fill_page(
                     key: key.into_bytes(),
                     version: stub.rank().into(),
                     stub: stub.to_bytes(),
+                    is_quorum: Some(stub.is_quorum()),
                 });
             }
         }
@@ -105,9 +109,10 @@ pub(super) fn load_stubs(
 ) -> Result<u64, SnapshotError> {
     let stubs = PageAppendix::decode(page)?.stubs;
     let count = stubs.len() as u64;
-    for SavedStub { key, version, stub } in stubs {
+    for SavedStub { key, version, stub, is_quorum } in stubs {
         let key = Key::new(key).map_err(|_| SnapshotError::Damaged)?;
-        store.put_stub(vnode, &key, version.try_into()?, &stub, now).ok_or(SnapshotError::Damaged)?;
+        let marked = (version.try_into()?, is_quorum.unwrap_or(true));
+        store.put_stub(vnode, &key, marked, &stub, now).ok_or(SnapshotError::Damaged)?;
     }
     Ok(count)
 }

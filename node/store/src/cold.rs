@@ -68,6 +68,7 @@ pub struct Stub {
     pub(crate) vnode: Vnode,
     pub(crate) key_hash: u64,
     pub(crate) rank: Version,
+    pub(crate) is_quorum: bool,
     pub(crate) summary: Summary,
     pub(crate) extent: Extent,
 }
@@ -83,6 +84,17 @@ impl Stub {
     #[must_use]
     pub fn version(&self) -> Version {
         Version { value_hash: self.summary.hash, ..self.rank }
+    }
+
+    /// See [`Entry::quorum_mark`].
+    #[must_use]
+    pub fn is_quorum(&self) -> bool {
+        self.is_quorum
+    }
+
+    /// Its entry, once the `value` is loaded.
+    pub(crate) fn with_value(&self, value: Value) -> Option<Entry> {
+        Some(Entry::from_parts(self.version(), Some(value))?.with_quorum_mark(self.is_quorum))
     }
 
     /// The plain bytes of the value.

@@ -32,20 +32,6 @@ impl Store {
             .get_or_init(|| self.shards.lock_each().for_each(|mut shard| shard.share_keys(lists)));
     }
 
-    /// Tells the store whether a version of a key `takes_quorum` by default. That decides on the copies that arrive without a level.
-    /// It runs under a shard's lock.
-    pub fn follow_default_levels(
-        &self,
-        takes_quorum: impl Fn(&[u8], &Version) -> bool + Send + Sync + 'static,
-    ) {
-        self.agreement.roles.default_levels.get_or_init(|| Box::new(takes_quorum));
-    }
-
-    /// Notes that a quorum has written the value with this hash, which has arrived without its level.
-    pub fn note_quorum(&self, vnode: Vnode, hash: u64) {
-        self.lock_shard(hash).note_quorum(vnode, hash);
-    }
-
     /// About which part of the values of `keyspace` lies in the `chosen` vnodes; `None` if a sample has too few to tell.
     /// A full store holds more keys of a vnode whose home it is than of any other.
     #[must_use]

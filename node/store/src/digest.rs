@@ -280,6 +280,7 @@ mod tests {
             touched_at: None,
             kind: Kind::Value,
             is_guarded: false,
+            is_quorum: false,
             key_len: 1,
             value_len: 1,
         };

@@ -202,6 +202,11 @@ impl Entries {
         }
     }
 
+    /// See [`Fields::is_quorum`].
+    pub(super) fn mark_quorum(&mut self, at: Loc) {
+        record::mark_quorum(self.arena.slot_mut(at));
+    }
+
     pub(super) fn set_uses(&mut self, at: Loc, uses: u8) {
         record::set_uses(self.arena.slot_mut(at), uses);
     }

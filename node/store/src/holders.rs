@@ -11,15 +11,13 @@ pub enum Holders {
     Several,
     /// Besides, this copy may count towards a quorum.
     Quorum,
-    /// The level of its write is not known, so it may be either of the last two.
-    Unknown,
 }
 
 impl Holders {
-    /// For a write whose level is unknown. Anti-entropy only adds to the copies that were counted.
+    /// For a write that names no level. Anti-entropy only adds to the copies that were counted.
     #[must_use]
     pub fn of(cause: Cause) -> Self {
-        if cause == Cause::Round { Self::Several } else { Self::Unknown }
+        if cause == Cause::Round { Self::Several } else { Self::Quorum }
     }
 
     /// Whether `version` is guarded: see `shard/tombstones.rs`.
@@ -28,7 +26,7 @@ impl Holders {
         match self {
             Self::One => false,
             Self::Several => version.touched_at.is_some() || version.state() == CopyState::Tombstone,
-            Self::Quorum | Self::Unknown => true,
+            Self::Quorum => true,
         }
     }
 }

@@ -30,7 +30,7 @@ const TURNS: u64 = 5;
 /// Turns that have a chain of their own. Earlier turns count as the oldest.
 const KEPT: u8 = 32;
 /// Turn numbers wrap around.
-const NUMBERS: u8 = 128;
+const NUMBERS: u8 = record::USES + 1;
 /// The most values that one search for the least recently used moves to their chains.
 const SORTED: usize = 32;
 

@@ -10,7 +10,7 @@
 //! An eviction record is a tombstone with a hash in place of its key. A flag in the byte of use marks it, since only
 //! values count uses.
 //!
-//! A held lock is marked in the highest bit of its expiry.
+//! A held lock is marked in the highest bit of its expiry, and a value that a quorum has written in its byte of use.
 //!
 //! Pieces behind the first begin with 7 bytes: [`TAIL`], where the piece before lies, where the next one.
 
@@ -43,6 +43,10 @@ const TOUCH: u8 = 16;
 const LIST_SHIFT: u32 = 5;
 /// In the byte of use: the header is short.
 const SHORT: u8 = 0x80;
+/// There, too: the value was last changed through a quorum.
+const QUORUM: u8 = 0x40;
+/// The bits that are left there to count use.
+pub(super) const USES: u8 = QUORUM - 1;
 
 const USE_AT: usize = 1;
 pub(super) const LIST_AT: usize = 2;
@@ -84,6 +88,8 @@ pub(super) struct Fields {
     pub(super) kind: Kind,
     /// Its tombstone or eviction record must stay until it is settled.
     pub(super) is_guarded: bool,
+    /// See [`Entry::quorum_mark`](shoal_proto::types::Entry::quorum_mark). Only a value keeps it.
+    pub(super) is_quorum: bool,
     pub(super) key_len: usize,
     pub(super) value_len: usize,
 }
@@ -121,6 +127,7 @@ impl Fields {
             touched_at,
             kind,
             is_guarded: is_guarded(bytes),
+            is_quorum: is_quorum(bytes),
             key_len,
             value_len,
         }
@@ -173,7 +180,11 @@ impl Fields {
         let flags = self.flags(cut);
         bytes[..FIXED].fill(0);
         bytes[0] = flags as u8;
-        bytes[USE_AT] = if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
+        bytes[USE_AT] = match self.kind {
+            Kind::Value if self.is_quorum => QUORUM,
+            Kind::EvictionRecord { .. } => EVICTION_RECORD_USE,
+            _ => 0,
+        };
         bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
         bytes[VNODE_AT..VNODE_AT + 2]
             .copy_from_slice(&(self.vnode.0 | (form as u16 % 4) << FORM_SHIFT).to_le_bytes());
@@ -255,6 +266,17 @@ pub(super) fn is_guarded(bytes: &[u8]) -> bool {
 /// Guards a value. A tombstone changes its list instead.
 pub(super) fn guard(bytes: &mut [u8]) {
     bytes[0] |= GUARDED_VALUE;
+}
+
+/// See [`Fields::is_quorum`].
+#[inline]
+pub(super) fn is_quorum(bytes: &[u8]) -> bool {
+    bytes[USE_AT] & QUORUM != 0
+}
+
+/// Marks a value so.
+pub(super) fn mark_quorum(bytes: &mut [u8]) {
+    bytes[USE_AT] |= QUORUM;
 }
 
 #[inline]
@@ -422,14 +444,14 @@ pub(super) fn set_list_links(bytes: &mut [u8], links: [u8; LINKS]) {
     bytes[LIST_AT..LIST_AT + LINKS].copy_from_slice(&links);
 }
 
-/// Seven bits in which a policy may count use.
+/// Six bits in which a policy may count use.
 #[inline]
 pub(super) fn uses(bytes: &[u8]) -> u8 {
-    bytes[USE_AT] & !SHORT
+    bytes[USE_AT] & USES
 }
 
 pub(super) fn set_uses(bytes: &mut [u8], uses: u8) {
-    bytes[USE_AT] = bytes[USE_AT] & SHORT | uses & !SHORT;
+    bytes[USE_AT] = bytes[USE_AT] & !USES | uses & USES;
 }
 
 #[inline]

@@ -252,7 +252,8 @@ impl Shard {
         self.refetches.cancel(place.hash);
         let is_late =
             cause != Cause::Rebuild && self.refetches.has_overtaken(place.hash, entry.rank().stamp());
-        let is_extra = self.is_extra(place, (entry, body), found, (cause, holders));
+        let is_quorum = self.is_quorum((entry, body), found, (cause, holders));
+        let is_extra = !self.agreement.roles.of(place.vnode).keeps(is_quorum);
         let holders = if is_late { Holders::Quorum } else { holders };
         let is_guarded = self.guard(place.vnode, known, &entry.rank(), holders);
         if let Some(at) = found {
@@ -262,6 +263,10 @@ impl Shard {
                     return PutOutcome::Superseded { by, was_live };
                 }
                 Ordering::Equal => {
+                    // A read repair may have come first, which does not know the level.
+                    if is_quorum && entry.quorum_mark() == Some(true) {
+                        self.entries.mark_quorum(at);
+                    }
                     if was_live && cause == Cause::User && !is_extra && !self.is_stub(at) {
                         self.note_use(at, place.hash, 1);
                     }
@@ -296,12 +301,12 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
         }
-        if found.is_some_and(|at| self.is_stub(at) && self.renew_stub(at, place, entry, now)) {
+        if found.is_some_and(|at| self.is_stub(at) && self.renew_stub(at, place, (entry, is_quorum), now)) {
             return PutOutcome::Stored { was_live };
         }
         let body = Some(body).filter(|_| entry.value().is_some());
         let is_spared = self.spared.includes(entry) || self.spares_lock(entry, found);
-        let new = New { is_extra, ..new(place, entry.rank(), body, is_spared, is_guarded, now) };
+        let new = New { is_extra, ..new(place, (entry.rank(), is_quorum), body, is_spared, is_guarded, now) };
         if let Some(refused) = self.crowded_out(&new, known, cause) {
             return refused;
         }
@@ -357,7 +362,7 @@ impl Shard {
                 let (key, held) = match self.entries.small_string(at) {
                     Some((key, value)) => {
                         let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
-                        let entry = seen::entry(self.entries.rank(at), value);
+                        let entry = seen::entry(&self.entries, at, value);
                         (page.copy(key), Held::Entry(entry))
                     }
                     None => (self.entries.key(at).into(), self.held(at)),
@@ -588,7 +593,7 @@ impl Shard {
 
     /// A copy of an entry that is no stub.
     fn entry(&self, at: Loc) -> Entry {
-        seen::entry(self.entries.rank(at), || self.entries.value(at))
+        seen::entry(&self.entries, at, || self.entries.value(at))
     }
 
     /// The version of a cold string, which needs no bytes of it.
@@ -773,7 +778,7 @@ const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + TOMBSTONES + 1) * 2 *
 
 fn new<'a>(
     place: Place<'a>,
-    rank: Version,
+    (rank, is_quorum): (Version, bool),
     body: Option<&'a Body<'a>>,
     is_spared: bool,
     is_guarded: bool,
@@ -788,6 +793,7 @@ fn new<'a>(
         touched_at,
         kind: if dead { Kind::Tombstone { since: now } } else { Kind::Value },
         is_guarded,
+        is_quorum,
         key_len: place.key.len(),
         value_len: body.map_or(0, Body::len),
     };

@@ -25,6 +25,8 @@ pub struct Compressed {
     pub summary: Vec<u8>,
     /// The compressed bytes.
     pub bytes: Vec<u8>,
+    /// See [`Entry::quorum_mark`].
+    pub is_quorum: bool,
 }
 
 /// Some entries of a vnode.
@@ -108,9 +110,9 @@ impl Restore<'_> {
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry) {
         let (store, rank) = (self.store, entry.rank());
         match entry.value() {
-            None => self.place(vnode, key, rank, None, false),
+            None => self.place(vnode, key, (rank, false), None, false),
             Some(value) if store.layout.policy.spared().includes(&entry) => {
-                self.put_spared(vnode, key, rank, value)
+                self.put_spared(vnode, key, (rank, entry.quorum_mark().unwrap_or(true)), value)
             }
             Some(_) => {
                 let outcome = store.put(vnode, key, entry, Cause::Rebuild, self.now);
@@ -127,7 +129,7 @@ impl Restore<'_> {
     pub fn put_compressed(
         &self,
         vnode: Vnode,
-        Compressed { key, rank, summary, bytes }: Compressed,
+        Compressed { key, rank, summary, bytes, is_quorum }: Compressed,
     ) -> Option<()> {
         let (summary, bytes) = (Summary::from_bytes(&summary)?, Value::new(bytes).ok()?);
         let is_spared = match self.store.layout.policy.spared() {
@@ -135,8 +137,9 @@ impl Restore<'_> {
             Spared::WithoutExpiry => rank.expires_at.is_none(),
             Spared::All => true,
         };
-        (!rank.dead && key.as_bytes().len() < COLD_KEY_BYTES)
-            .then(|| self.place(vnode, &key, rank, Some(&Body::compressed(summary, &bytes)), is_spared))
+        (!rank.dead && key.as_bytes().len() < COLD_KEY_BYTES).then(|| {
+            self.place(vnode, &key, (rank, is_quorum), Some(&Body::compressed(summary, &bytes)), is_spared)
+        })
     }
 
     /// Returns how many values the policy has evicted.
@@ -153,7 +156,7 @@ impl Restore<'_> {
         Ok(stats.evictions + self.refused_values.into_inner())
     }
 
-    fn put_spared(&self, vnode: Vnode, key: &Key, rank: Version, value: &Value) {
+    fn put_spared(&self, vnode: Vnode, key: &Key, marked: (Version, bool), value: &Value) {
         let (store, plain) = (self.store, value.as_bytes());
         if let Some(collection) = value.collection() {
             store.lend_back(vnode, key, collection, self.now);
@@ -165,18 +168,25 @@ impl Restore<'_> {
             Some(compressed) => Body::compressed(Summary::of(plain, codec), compressed),
             None => Body::of(Some(value)),
         };
-        self.place(vnode, key, rank, Some(&body), true);
+        self.place(vnode, key, marked, Some(&body), true);
     }
 
-    fn place(&self, vnode: Vnode, key: &Key, rank: Version, body: Option<&Body<'_>>, is_spared: bool) {
+    fn place(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        marked: (Version, bool),
+        body: Option<&Body<'_>>,
+        is_spared: bool,
+    ) {
         let (place, bytes) =
-            (self.store.place(vnode, key), weight_of(key, rank, body.unwrap_or(&Body::default())));
+            (self.store.place(vnode, key), weight_of(key, marked.0, body.unwrap_or(&Body::default())));
         // Without a budget, threads need not share a sum.
         if is_spared && self.budget < u64::MAX {
             self.spared_bytes.fetch_add(bytes, Relaxed);
         }
         if self.spared_bytes.load(Relaxed) <= self.budget
-            && !self.store.lock_shard(place.hash).restore(place, rank, body, is_spared, self.now)
+            && !self.store.lock_shard(place.hash).restore(place, marked, body, is_spared, self.now)
         {
             self.unplaced_bytes.fetch_add(bytes, Relaxed);
         }

@@ -68,6 +68,7 @@ impl From<Entry> for replica::Entry {
             touched_at: tag_to_wire(version.touched_at),
             collection: is_collection(entry.value()),
             lock: lock_mark(entry.value()),
+            quorum: entry.quorum_mark(),
             value: entry.into_value().map(value_to_wire).unwrap_or_default(),
         }
     }
@@ -85,7 +86,7 @@ impl TryFrom<replica::Entry> for Entry {
             (true, false) => return Err(InvalidEntry::DeadWithValue.into()),
             (false, _) => Self::live(tag, touch, expires_at, value(e.value, e.collection)?),
         };
-        Ok(entry.touched_at(Tag::from_bits(e.touched_at)).with_lock_mark(e.lock))
+        Ok(entry.touched_at(Tag::from_bits(e.touched_at)).with_lock_mark(e.lock).with_quorum_mark(e.quorum))
     }
 }
 

@@ -142,6 +142,7 @@ impl From<ReplicaOp> for replica::request::Op {
                     tags: parts.iter().map(|part| part.tag.to_bits()).collect(),
                     expires_at: parts.iter().map(|part| expiry_to_wire(part.expires_at)).collect(),
                     digests: parts.iter().map(|part| part.digest).collect(),
+                    quorums: writes.quorum_marks().to_vec(),
                 })
             }
         }
@@ -256,7 +257,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
 }
 
 fn plain_writes(writes: replica::WriteEach) -> Result<PlainWrites, DecodeError> {
-    let replica::WriteEach { data, key_lengths, value_lengths, tags, expires_at, digests } = writes;
+    let replica::WriteEach { data, key_lengths, value_lengths, tags, expires_at, digests, quorums } = writes;
     if [value_lengths.len(), tags.len(), expires_at.len(), digests.len()] != [key_lengths.len(); 4] {
         return Err(DecodeError::Missing("part of a write"));
     }
@@ -267,7 +268,7 @@ fn plain_writes(writes: replica::WriteEach) -> Result<PlainWrites, DecodeError> 
     };
     let parts: Result<Vec<PlainWrite>, DecodeError> =
         lengths.zip(tags).zip(expires_at).zip(digests).map(part).collect();
-    Ok(PlainWrites::from_parts(data, parts?)?)
+    Ok(PlainWrites::from_parts(data, parts?)?.with_quorum_marks(quorums))
 }
 
 impl From<Round> for replica::Round {

@@ -8,6 +8,8 @@ pub struct PlainWrites {
     /// Each key followed by its value.
     data: Bytes,
     parts: Vec<PlainWrite>,
+    /// The [marks](Entry::quorum_mark) of all, or of none.
+    quorums: Vec<bool>,
 }
 
 /// The same while more are added.
@@ -15,6 +17,7 @@ pub struct PlainWrites {
 pub struct PlainWritesMut {
     data: Vec<u8>,
     parts: Vec<PlainWrite>,
+    quorums: Vec<bool>,
 }
 
 /// What there is to one of them beside its key and its value.
@@ -41,7 +44,7 @@ impl PlainWritesMut {
     /// None, with room for so many writes of so many bytes together.
     #[must_use]
     pub fn with_capacity(writes: usize, bytes: usize) -> Self {
-        Self { data: Vec::with_capacity(bytes), parts: Vec::with_capacity(writes) }
+        Self { data: Vec::with_capacity(bytes), parts: Vec::with_capacity(writes), quorums: Vec::new() }
     }
 
     /// Adds the write of an entry. False if it is not that of a value whose expiry was never changed: then it is not added.
@@ -60,6 +63,7 @@ impl PlainWritesMut {
             expires_at: rank.expires_at,
             digest,
         });
+        self.quorums.extend(entry.quorum_mark());
         true
     }
 
@@ -84,7 +88,8 @@ impl PlainWritesMut {
     /// As they are to be sent.
     #[must_use]
     pub fn freeze(self) -> PlainWrites {
-        PlainWrites { data: self.data.into(), parts: self.parts }
+        PlainWrites { data: self.data.into(), parts: self.parts, quorums: Vec::new() }
+            .with_quorum_marks(self.quorums)
     }
 }
 
@@ -99,7 +104,21 @@ impl PlainWrites {
         };
         let bytes: u64 = parts.iter().map(|part| u64::from(part.key_len) + u64::from(part.value_len)).sum();
         let fit = bytes == data.len() as u64 && parts.iter().all(fits);
-        if fit { Ok(Self { data, parts }) } else { Err(InvalidPlainWrites) }
+        if fit { Ok(Self { data, parts, quorums: Vec::new() }) } else { Err(InvalidPlainWrites) }
+    }
+
+    /// The same with the [mark](Entry::quorum_mark) of each. They have none unless there is one for each.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_quorum_marks(self, marks: Vec<bool>) -> Self {
+        Self { quorums: if marks.len() == self.parts.len() { marks } else { Vec::new() }, ..self }
+    }
+
+    /// Those marks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn quorum_marks(&self) -> &[bool] {
+        &self.quorums
     }
 
     /// Each key followed by its value, and what there is to each beside them.
@@ -129,11 +148,13 @@ impl PlainWrites {
     /// Each of them: its key, what is written, and its digest.
     pub fn iter(&self) -> impl Iterator<Item = (Key, Entry, u64)> {
         let (mut rest, mut parts) = (self.data.clone(), self.parts.iter());
+        let mut marks = self.quorums.iter().copied();
         iter::from_fn(move || {
             let part = parts.next()?;
             let key = Key::new(rest.split_to(part.key_len as usize)).ok()?;
             let value = Value::new(rest.split_to(part.value_len as usize)).ok()?;
-            Some((key, Entry::live(part.tag, 0, part.expires_at, value), part.digest))
+            let entry = Entry::live(part.tag, 0, part.expires_at, value).with_quorum_mark(marks.next());
+            Some((key, entry, part.digest))
         })
     }
 }

@@ -273,6 +273,7 @@ pub struct Entry {
     value: Option<Value>,
     /// That hash, once it was asked for: most entries are stored and read without it.
     value_hash: OnceLock<u64>,
+    quorum_mark: Option<bool>,
 }
 
 /// The parts do not make an entry.
@@ -294,7 +295,7 @@ impl Entry {
     #[must_use]
     pub fn live(tag: Tag, touch: u16, expires_at: Option<UnixMillis>, value: Value) -> Self {
         let rank = Version { tag, dead: false, touch, expires_at, touched_at: None, value_hash: 0 };
-        Self { rank, value: Some(value), value_hash: OnceLock::new() }
+        Self { rank, value: Some(value), value_hash: OnceLock::new(), quorum_mark: None }
     }
 
     /// The result of an atomic operation: a value with its key's expiry, or a deletion.
@@ -324,7 +325,7 @@ impl Entry {
     #[must_use]
     pub fn marker(tag: Tag, touch: u16, expires_at: Option<UnixMillis>) -> Self {
         let rank = Version { tag, dead: true, touch, expires_at, touched_at: None, value_hash: 0 };
-        Self { rank, value: None, value_hash: OnceLock::new() }
+        Self { rank, value: None, value_hash: OnceLock::new(), quorum_mark: None }
     }
 
     /// The same entry, its expiry last changed at `stamp`.
@@ -342,11 +343,42 @@ impl Entry {
         Self { value: self.value.map(|value| value.with_lock_mark(mark, &self.rank)), ..self }
     }
 
+    /// Whether its value was last changed through a quorum, so that a full cache keeps two copies. It is no part of the version.
+    ///
+    /// `None` if its source does not say, as 0.1.5 does not. That counts as a quorum: a needless copy does less harm than a missing one.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn quorum_mark(&self) -> Option<bool> {
+        self.quorum_mark
+    }
+
+    /// Sets [that mark](Self::quorum_mark). A tombstone takes none.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_quorum_mark(&mut self, mark: impl Into<Option<bool>>) {
+        self.quorum_mark = mark.into().filter(|_| self.value.is_some());
+    }
+
+    /// The same entry with [that mark](Self::quorum_mark).
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn with_quorum_mark(mut self, mark: impl Into<Option<bool>>) -> Self {
+        self.set_quorum_mark(mark);
+        self
+    }
+
     /// Puts together what was stored or sent apart; the hash in `version` is trusted.
     #[must_use]
     pub fn from_parts(version: Version, value: Option<Value>) -> Option<Self> {
         let rank = Version { value_hash: 0, ..version };
-        (version.dead == value.is_none()).then(|| Self { rank, value, value_hash: version.value_hash.into() })
+        (version.dead == value.is_none()).then(|| Self {
+            rank,
+            value,
+            value_hash: version.value_hash.into(),
+            quorum_mark: None,
+        })
     }
 
     /// Its place in the order of versions. The first call reads the whole value: see [`Entry::rank`].
@@ -401,7 +433,7 @@ impl Entry {
         if !self.rank.is_past(now) {
             return self;
         }
-        Self { rank: self.rank.expired(), value: None, value_hash: OnceLock::new() }
+        Self { rank: self.rank.expired(), value: None, value_hash: OnceLock::new(), quorum_mark: None }
     }
 }
 

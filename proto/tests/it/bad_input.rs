@@ -14,6 +14,7 @@ fn entry() -> replica::Entry {
     replica::Entry {
         collection: false,
         lock: None,
+        quorum: None,
         tag: 1,
         dead: false,
         touch: 0,
@@ -120,6 +121,7 @@ fn requests() {
     let cut_off = replica::CompareDigests { keys: "ab".into(), lengths: vec![1, 2], digests: vec![1, 2] };
     assert_eq!(why_not(Op::CompareDigests(cut_off)), InvalidKeyDigests.into());
     let each = replica::WriteEach {
+        quorums: Vec::new(),
         data: "kv".into(),
         key_lengths: vec![1],
         value_lengths: vec![1],

@@ -228,6 +228,9 @@ pub struct Entry {
     /// Whether `value` is a held lock. If absent, as from 0.1.4, it is one if it is an edit that expires, and is `lock:` and 16 digits.
     #[prost(bool, optional, tag = "8")]
     pub lock: ::core::option::Option<bool>,
+    /// Whether the value was last changed through a quorum. If absent, as from 0.1.5, it counts as true.
+    #[prost(bool, optional, tag = "9")]
+    pub quorum: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Read {
@@ -446,6 +449,9 @@ pub struct WriteEach {
     pub expires_at: ::prost::alloc::vec::Vec<u64>,
     #[prost(fixed64, repeated, tag = "6")]
     pub digests: ::prost::alloc::vec::Vec<u64>,
+    /// Whether each is written through a quorum. If empty, as from 0.1.5, all count as such.
+    #[prost(bool, repeated, tag = "7")]
+    pub quorums: ::prost::alloc::vec::Vec<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replies {

@@ -47,6 +47,14 @@ impl Change {
         }
     }
 
+    /// Gives a value the [mark](Entry::quorum_mark) of its level. A touch leaves that of its value as it is.
+    #[inline]
+    pub fn mark_level(&mut self, is_above_one: bool) {
+        if let Self::Entry(entry) = self {
+            entry.set_quorum_mark(is_above_one);
+        }
+    }
+
     /// Its form in a batch. A collection has none, nor has an entry whose expiry was changed.
     #[must_use]
     #[inline]

@@ -266,8 +266,9 @@ impl Ops {
     #[inline]
     pub fn written(&self, op: &Op<'_>) -> Option<(Key, Change)> {
         let change = match op.action {
-            Action::Write { tag, expires_at, value, .. } => {
-                Change::Entry(Entry::live(tag, 0, expires_at, Value::new(self.0.slice_ref(value)).ok()?))
+            Action::Write { tag, expires_at, value, is_above_one } => {
+                let entry = Entry::live(tag, 0, expires_at, Value::new(self.0.slice_ref(value)).ok()?);
+                Change::Entry(entry.with_quorum_mark(is_above_one))
             }
             Action::Delete(tag) => Change::Entry(Entry::tombstone(tag)),
             Action::Touch(touch) => Change::Touch(touch),

@@ -298,31 +298,40 @@ pub(super) fn numbered_mark(number: u64) -> Option<bool> {
     (number > 0).then_some(number == 2)
 }
 
-/// An optional value. Its mark is added to the option's flag, which 0.1.4 only compares with 0.
+/// The numbers from here on stand for the [marks of a quorum](Entry::quorum_mark), false and true. Release 0.1.5 reads both as
+/// "no lock", so a lock goes without: only a quorum makes one.
+const QUORUM_MARKS: u8 = 3;
+
+/// An optional value. The number of its marks is added to the option's flag, which 0.1.4 only compares with 0.
 #[inline]
-fn pack_marked(value: Option<&Value>, bytes: &mut Vec<u8>) {
-    bytes.push(value.map_or(0, |value| 1 + mark_number(value)));
+fn pack_marked(value: Option<&Value>, quorum_mark: Option<bool>, bytes: &mut Vec<u8>) {
+    let number = |value: &Value| match quorum_mark.filter(|_| !value.is_lock()) {
+        Some(is_quorum) => QUORUM_MARKS + u8::from(is_quorum),
+        None => mark_number(value),
+    };
+    bytes.push(value.map_or(0, |value| 1 + number(value)));
     value.into_iter().for_each(|value| value.pack(bytes));
 }
 
+/// The value, and the number of its marks.
 #[inline]
-fn unpack_marked(source: &mut Source<'_>) -> Option<(Option<Value>, Option<bool>)> {
+fn unpack_marked(source: &mut Source<'_>) -> Option<(Option<Value>, u8)> {
     Some(match source.next::<u8>()?.checked_sub(1) {
-        Some(number) => (Some(source.next()?), numbered_mark(number.into())),
-        None => (None, None),
+        Some(number) => (Some(source.next()?), number),
+        None => (None, 0),
     })
 }
 
 impl Packed for KeyCopy {
     fn pack(&self, bytes: &mut Vec<u8>) {
         self.version.pack(bytes);
-        pack_marked(self.value.as_ref(), bytes);
+        pack_marked(self.value.as_ref(), None, bytes);
         (self.is_evicted, self.is_accepted).pack(bytes);
     }
 
     fn unpack(source: &mut Source<'_>) -> Option<Self> {
         let (version, (value, mark)) = (source.next()?, unpack_marked(source)?);
-        let value = value.map(|value| value.with_lock_mark(mark, &version));
+        let value = value.map(|value| value.with_lock_mark(numbered_mark(mark.into()), &version));
         Some(Self { version, value, is_evicted: source.next()?, is_accepted: source.next()? })
     }
 }
@@ -335,7 +344,7 @@ impl Packed for Entry {
             [tag_bytes(Some(tag)), tag_bytes(touched_at), expiry_bytes(expires_at)].as_flattened(),
         );
         touch.pack(bytes);
-        pack_marked(self.value(), bytes);
+        pack_marked(self.value(), self.quorum_mark(), bytes);
     }
 
     fn unpack(source: &mut Source<'_>) -> Option<Self> {
@@ -345,7 +354,8 @@ impl Packed for Entry {
             Some(value) => Self::live(tag, touch, expires_at, value),
             None => Self::marker(tag, touch, expires_at),
         };
-        Some(entry.touched_at(touched_at).with_lock_mark(mark))
+        let entry = entry.with_quorum_mark(mark.checked_sub(QUORUM_MARKS).map(|number| number > 0));
+        Some(entry.touched_at(touched_at).with_lock_mark(numbered_mark(mark.into())))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     ReplicaError, ReplicaResult,
-    batch::{Action, Answer, Answers, Change, Edits, OpsMut},
+    batch::{Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
 use shoal_proto::types::{Key, NodeId, Tag, Vnode, WriteAnswer};
@@ -22,7 +22,6 @@ pub trait Resend: Send + Sync {
         &self,
         owner: &NodeId,
         write: (Key, Change),
-        is_above_one: bool,
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
 
@@ -98,11 +97,10 @@ impl Flight {
                 let is_stored =
                     matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })));
                 let Some(op) = op.filter(|_| !is_stored) else { continue };
-                let is_above_one = matches!(op.action, Action::Write { is_above_one: true, .. });
                 if let Some(edits) = ops.edits(&op) {
                     resend.follow_up_edits(&owner, edits, answer.is_ok());
                 } else if let Some(write) = ops.written(&op)
-                    && let Some(resent) = resend.follow_up(&owner, write, is_above_one, answer)
+                    && let Some(resent) = resend.follow_up(&owner, write, answer)
                 {
                     self.landing.resent.lock().push((place as u16, resent));
                 }

@@ -181,7 +181,7 @@ calls! {
     57 GetDoubts { owner: NodeId } -> Vec<Doubt>;
     /// For each key and revision, whether the node holds a value that is no newer.
     58 Vouch { values: Vec<(HashedKey, Tag)> } -> Vec<bool>;
-    /// Tells that the last write of a key, which has come as a request of its own, was above ONE.
+    /// Does nothing. Release 0.1.5 tells by it that a write without a mark was above ONE, which such a write counts as anyway.
     59 NoteQuorum { key: HashedKey } -> ();
 
     /// The vnodes that the node holds in full.

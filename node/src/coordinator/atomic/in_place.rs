@@ -210,7 +210,7 @@ impl Leader {
         &self,
         view: &Arc<ClusterView>,
         (authority, tag): (Authority, Tag),
-        Edit { call, number, .. }: Edit<'_>,
+        Edit { call, number, is_at_one, .. }: Edit<'_>,
         mut read: Bases,
         now: UnixMillis,
     ) -> Option<Decision> {
@@ -257,7 +257,8 @@ impl Leader {
         let (mut edits, mut replaced) = (SmallVec::<[(Key, Entry); 1]>::new(), SmallVec::<[_; 1]>::new());
         for (place, item) in workspace.take_changes() {
             let key = &call.keys[place].key;
-            edits.push((key.clone(), edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()))));
+            let edit = edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()));
+            edits.push((key.clone(), edit.with_quorum_mark(!is_at_one)));
             replaced.extend(bases.get_mut(place).map(|base| std::mem::replace(base, Found::Nothing)));
         }
         let links = (has_others && !edits.is_empty()).then(|| self.replicas.peers.links_of(view));

@@ -4,7 +4,7 @@ use super::Hints;
 use crate::{
     coordinator::atomic::Leader,
     limits,
-    replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas, Role, owners::role},
+    replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
     runtime_config::RuntimeConfig,
 };
 use futures::StreamExt as _;
@@ -13,7 +13,6 @@ use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_peer::{
     Link, Resend, Resent,
     batch::{Action, Answer, Change, Edits, Touch},
-    message::NoteQuorum,
 };
 use shoal_proto::types::{
     Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, Vnode, WriteAnswer,
@@ -61,8 +60,6 @@ struct Delivery {
     owner: u16,
     key: Key,
     cause: Cause,
-    /// It is a new value whose level needs several owners.
-    is_above_one: bool,
     deadline: Instant,
     tell: oneshot::Sender<ReplicaResult>,
 }
@@ -80,24 +77,10 @@ impl Deliveries {
 
     /// Sends `change`. A failure leaves a hint, whether or not anyone waits for the outcome.
     pub(super) fn send(&self, to: Address<'_>, change: Change, cause: Cause, deadline: Instant) -> Resent {
-        self.send_at_level(to, change, (cause, false), deadline)
-    }
-
-    /// [`Self::send`] for a change that may be above ONE.
-    pub(super) fn send_at_level(
-        &self,
-        to: Address<'_>,
-        change: Change,
-        (cause, is_above_one): (Cause, bool),
-        deadline: Instant,
-    ) -> Resent {
-        let is_above_one =
-            is_above_one && cause == Cause::User && !change.rank().dead && change.rank().touched_at.is_none();
         let Address { view, vnode, owner, key } = to;
         let (replicas, hints, (tell, told)) = (self.replicas.clone(), self.hints.clone(), oneshot::channel());
         let (view, key) = (view.clone(), key.clone());
-        let delivery =
-            Delivery { replicas, hints, view, vnode, owner, key, cause, is_above_one, deadline, tell };
+        let delivery = Delivery { replicas, hints, view, vnode, owner, key, cause, deadline, tell };
         match change {
             Change::Entry(entry) => delivery.send(entry, true),
             // Without room it is left to anti-entropy, like a hint.
@@ -107,13 +90,8 @@ impl Deliveries {
     }
 
     /// The same for a client's write that nobody waits for.
-    pub(super) fn send_later(&self, to: Address<'_>, change: Change, is_above_one: bool) -> Resent {
-        self.send_at_level(
-            to,
-            change,
-            (Cause::User, is_above_one),
-            Instant::now() + self.live.request_timeout(),
-        )
+    pub(super) fn send_later(&self, to: Address<'_>, change: Change) -> Resent {
+        self.send(to, change, Cause::User, Instant::now() + self.live.request_timeout())
     }
 
     /// Sends touches with their values to the owners that lack these. It never returns.
@@ -139,7 +117,6 @@ impl Resend for Deliveries {
         &self,
         node: &NodeId,
         (key, change): (Key, Change),
-        is_above_one: bool,
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent> {
         match (outcome, &change) {
@@ -155,8 +132,7 @@ impl Resend for Deliveries {
                 sometimes("write sent once more by itself");
                 let view = self.replicas.local.cluster.view();
                 let (owner, vnode) = (view.record()?.index_of(node)?, view.vnode_of(key.as_bytes())?);
-                let resent =
-                    self.send_later(Address { view: &view, vnode, owner, key: &key }, change, is_above_one);
+                let resent = self.send_later(Address { view: &view, vnode, owner, key: &key }, change);
                 outcome.is_ok().then_some(resent)
             }
         }
@@ -177,20 +153,7 @@ impl Delivery {
         replicas.submit(&view, owner, ReplicaRequest { stamp, op, deadline, done });
     }
 
-    /// Has the home's partner keep its copy in a full cache. A request of its own names no level, so that owner has gone by the key's default.
-    fn tell_level(&self) {
-        let (replicas, node) = (self.replicas.clone(), self.view.member(self.owner).node_id.clone());
-        let call = NoteQuorum { key: (self.vnode, replicas.local.hash(&self.view, &self.key)) };
-        tokio::spawn(async move { replicas.ask(&node, call, limits::ROUND_ANSWER).await });
-    }
-
     fn end(self, entry: &Entry, outcome: ReplicaResult) {
-        if self.is_above_one
-            && matches!(outcome, Ok(ReplicaAnswer::Write(_)))
-            && role(&self.view, self.vnode, self.owner) == Role::Partner
-        {
-            self.tell_level();
-        }
         let Self { replicas, hints, view, vnode, owner, key, tell, .. } = self;
         replicas.observe(&outcome);
         match &outcome {

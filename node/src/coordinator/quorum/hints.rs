@@ -347,7 +347,8 @@ impl PendingHints for Hints {
 
 fn detached(key: &Key, entry: &Entry) -> Option<(Key, Entry)> {
     let key = Key::new(Bytes::copy_from_slice(key.as_bytes())).ok()?;
-    Some((key, Entry::from_parts(entry.version(), entry.value().map(|value| value.shortened().detached()))?))
+    let value = entry.value().map(|value| value.shortened().detached());
+    Some((key, Entry::from_parts(entry.version(), value)?.with_quorum_mark(entry.quorum_mark())))
 }
 
 /// The deliberate bug of a hint that becomes a new write.

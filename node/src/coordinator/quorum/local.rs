@@ -273,7 +273,10 @@ impl Coordinator {
         self.move_past(options);
         match self.tag_at(place.0, Some(key), options.clients_tag(), now) {
             Ok(tag) if place.0.flushes(key.as_bytes(), tag) => None,
-            Ok(tag) => self.write_here(place, key, &Change::Entry(entry(tag)), level, now.millis(), true),
+            Ok(tag) => {
+                let change = Change::Entry(entry(tag).with_quorum_mark(level != Consistency::One));
+                self.write_here(place, key, &change, level, now.millis(), true)
+            }
             Err(error) => Some(Err(error)),
         }
     }
@@ -337,7 +340,9 @@ impl Coordinator {
         let stamp = self.tag_at(view, Some(key), None, now).ok()?;
         let is_event = touch.expires_at.or(found.key_expiry()).is_some();
         let touch = Touch { stamp, ..touch };
-        let change = if may_touch { Change::Touch(touch) } else { Change::Entry(touch.apply(found.value?)) };
+        let mut change =
+            if may_touch { Change::Touch(touch) } else { Change::Entry(touch.apply(found.value?)) };
+        change.mark_level(level != Consistency::One);
         let written = self.write_here((view, vnode), key, &change, level, now.millis(), is_event)?;
         // An edit has come in between, which only its leader can change.
         written
@@ -392,7 +397,7 @@ impl Coordinator {
                         .is_ok()
                 });
             if !is_gathered {
-                drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone(), false));
+                drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone()));
             }
         }
     }

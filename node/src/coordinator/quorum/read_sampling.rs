@@ -162,8 +162,16 @@ impl<'a> Inquiry<'a> {
         if version.dead {
             return Entry::from_parts(version, None);
         }
-        let ask = || ReplicaOp::Read { key: self.key.clone(), known: None };
-        let (_, answer) = self.ask_each(&[holder], ask).await.pop()?;
-        Entry::from_parts(version, answer.value.filter(|_| answer.version == Some(version)))
+        // The answer to a read lacks the mark of the level.
+        let replicas = &self.coordinator.replicas;
+        let hashes = vec![replicas.local.hash(&self.view, self.key)];
+        let op = ReplicaOp::Fetch { vnode: self.plan.vnode, hashes, max_bytes: limits::STEP_PAGE_BYTES };
+        let mut answers =
+            replicas.ask_each(&self.view, Some(&self.plan.stamp), vec![(holder, op)], self.deadline).await;
+        let ReplicaAnswer::Fetched { entries, .. } = answers.pop()??.ok()? else { return None };
+        entries
+            .into_iter()
+            .find(|(key, entry)| key == self.key && entry.version() == version)
+            .map(|(_, entry)| entry)
     }
 }

@@ -39,7 +39,7 @@ impl Loads {
     pub fn entry(&mut self, held: Held) -> Option<Entry> {
         match held {
             Held::Entry(entry) => Some(entry),
-            Held::Stub(stub) => Entry::from_parts(stub.version(), Some(self.value(&stub)?)),
+            Held::Stub(stub) => stub.with_value(self.value(&stub)?),
         }
     }
 

@@ -289,6 +289,6 @@ impl Store {
         let Held::Stub(stub) = &held else { return held.in_memory() };
         let (flash, Extent { position, len }) = (self.flash.as_ref()?, stub.extent);
         let read = || flash.open(stub, flash.device.read_blocking(position % flash.size, len as usize)?);
-        Entry::from_parts(stub.version(), flash.unwritten(stub).or_else(|| read().ok()))
+        stub.with_value(flash.unwritten(stub).or_else(|| read().ok())?)
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     cold::{Extent, Held, Summary},
     limits::COLD_KEY_BYTES,
 };
-use shoal_proto::types::{Entry, Key, UnixMillis, Version, Vnode};
+use shoal_proto::types::{Key, UnixMillis, Version, Vnode};
 use std::io;
 
 /// What the stubs of a snapshot refer to. It contains the key of the log.
@@ -52,7 +52,7 @@ impl Store {
     pub fn saved_form(&self, held: Held) -> Held {
         let Held::Stub(stub) = held else { return held };
         let value = self.flash.as_ref().and_then(|flash| flash.unwritten(&stub));
-        Entry::from_parts(stub.version(), value).map_or(Held::Stub(stub), Held::Entry)
+        value.and_then(|value| stub.with_value(value)).map_or(Held::Stub(stub), Held::Entry)
     }
 
     /// Continues the log of a snapshot, before anything is put. Returns false if this store lacks that log.
@@ -69,7 +69,7 @@ impl Store {
         &self,
         vnode: Vnode,
         key: &Key,
-        version: Version,
+        (version, is_quorum): (Version, bool),
         bytes: &[u8],
         now: UnixMillis,
     ) -> Option<()> {
@@ -77,7 +77,7 @@ impl Store {
         let (parts, place) =
             ((Summary::from_bytes(summary)?, Extent::from_bytes(extent)?), self.place(vnode, key));
         let is_valid = self.has_flash() && !version.dead && place.key.len() < COLD_KEY_BYTES;
-        is_valid.then(|| self.lock_shard(place.hash).put_stub(place, version, parts, now))
+        is_valid.then(|| self.lock_shard(place.hash).put_stub(place, (version, is_quorum), parts, now))
     }
 
     /// Call it after the last [`Store::put_stub`].

@@ -7,7 +7,7 @@
 //! The vnode follows from the key. The value ends with the slot, but for the padding. The tag counts from the shard's first tag, in
 //! 58 bits that span two years. Any entry that these rules do not describe has the long header.
 
-use super::{EXPIRY, Fields, GUARDED_VALUE, Kind, LINKS, MILLIS, SHORT, TAG_AT, USE_AT, number};
+use super::{EXPIRY, Fields, GUARDED_VALUE, Kind, LINKS, MILLIS, QUORUM, SHORT, TAG_AT, USE_AT, number};
 use crate::{body::Form, class};
 use shoal_membership::ring;
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode, WriterId};
@@ -63,7 +63,7 @@ pub(crate) fn write(slot: &mut [u8], fields: &Fields, basis: Basis) -> usize {
     let header_len = header_len(fields.expires_at.is_some());
     let padding = (slot.len() - header_len - fields.key_len - fields.value_len) as u8;
     slot[0] = if fields.is_guarded { GUARDED_VALUE } else { 0 } | padding << PADDING_SHIFT;
-    slot[USE_AT] = SHORT;
+    slot[USE_AT] = SHORT | if fields.is_quorum { QUORUM } else { 0 };
     let word = fields.tag.to_bits().wrapping_sub(basis.first_tag) << KEY_BITS | fields.key_len as u64;
     slot[TAG_AT..FIXED].copy_from_slice(&word.to_le_bytes());
     if let Some(expires_at) = fields.expires_at {

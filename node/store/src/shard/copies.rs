@@ -1,6 +1,6 @@
 //! Which copies a shard evicts first and last, given that other owners hold the same keys.
 //!
-//! The [role](Role) of this owner and the level of a key's last change decide whether the policy gets its value. Two lists stand beside
+//! The [role](Role) of this owner and the [level](Entry::quorum_mark) of a key's last change decide whether the policy gets its value. Two lists stand beside
 //! those of the policy, so the rules are the same under each. A read that this copy serves hands a value of either to the policy.
 //!
 //! - An *extra copy* is one that the role does not keep, and that nobody has read here since its last change. These go first. They
@@ -51,34 +51,27 @@ impl Shard {
             && !self.holds(vnode, hash)
     }
 
-    /// Whether `entry` is an extra copy here, in the place of what was `found`.
+    /// Whether the value of `entry` was last changed through a quorum, in the place of what was `found`.
     #[inline]
-    pub(super) fn is_extra(
+    pub(super) fn is_quorum(
         &self,
-        place: Place<'_>,
         (entry, body): (&Entry, &Body<'_>),
         found: Option<Loc>,
         (cause, holders): (Cause, Holders),
     ) -> bool {
-        let role = self.agreement.roles.of(place.vnode);
-        let Some(value) = entry.value().filter(|_| role == Role::Partner) else { return role == Role::Other };
+        let Some(value) = entry.value() else { return false };
+        // A round names its level for all its edits at once.
+        let is_marked = entry.quorum_mark().unwrap_or((cause, holders) != (Cause::User, Holders::Several));
         let version = entry.rank();
-        let is_touch = version.touched_at.is_some() && version.ballot().is_none();
-        let is_at_one = match (cause, holders) {
-            (Cause::User, Holders::Several) if !is_touch => true,
-            // Hints are few, and the quorum may have lacked just this copy.
-            (Cause::User, Holders::Quorum) | (Cause::Hint, _) if !is_touch => false,
-            _ => !self.agreement.roles.takes_quorum_by_default(place.key, &version),
-        };
         let Some(at) = found.filter(|at| version.touched_at.is_some() && self.is_live(*at)) else {
-            return is_at_one;
+            return is_marked;
         };
-        if [SPARED, STUBS].contains(&self.entries.list(at)) {
-            // These lists do not tell how the value was written, but a quorum leaves it guarded.
-            return is_at_one && !(is_touch && record::is_guarded(self.entries.head(at)));
+        // A change of expiry keeps the level of its value, and an edit that changes no more does not lower it.
+        let was_quorum = record::is_quorum(self.entries.head(at));
+        match version.ballot() {
+            None => was_quorum || (is_marked && cause != Cause::User),
+            Some(_) => is_marked || (was_quorum && self.entries.may_hold(at, value, body)),
         }
-        let was_extra = self.is_outside_policy(at);
-        if is_touch { was_extra } else { is_at_one && (was_extra || !self.entries.may_hold(at, value, body)) }
     }
 
     /// The list for a value that the policy may evict, and does not have yet.
@@ -125,15 +118,6 @@ impl Shard {
             (_, Cause::User) => self.note_use(at, new.hash, 1),
             _ if !new.is_extra => self.promote(at, new.hash),
             _ => {}
-        }
-    }
-
-    /// See [`Store::note_quorum`](crate::Store::note_quorum).
-    pub(crate) fn note_quorum(&mut self, vnode: Vnode, hash: u64) {
-        if self.agreement.roles.of(vnode) != Role::Other
-            && let Some(at) = self.entries.find_by_hash(vnode, hash)
-        {
-            self.promote(at, hash);
         }
     }
 
@@ -204,12 +188,13 @@ impl Shard {
         is_exhausted.then(|| self.oldest(popular))?
     }
 
-    /// The last of the list of `extra` copies that still is one. This owner may have become the home of others since they came.
+    /// The last of the list of `extra` copies that still is one. The role of this owner may have changed since they came.
     #[inline]
     fn oldest_extra(&mut self, extra: usize) -> Option<(Loc, u64)> {
         for _ in 0..PROMOTED {
             let (at, hash) = self.oldest(extra)?;
-            if self.is_dispensable(at) {
+            let role = self.agreement.roles.of(self.entries.vnode(at));
+            if !role.keeps(record::is_quorum(self.entries.head(at))) {
                 return Some((at, hash));
             }
             self.promote(at, hash);

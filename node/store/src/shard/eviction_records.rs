@@ -36,6 +36,7 @@ impl Shard {
             touched_at: version.touched_at,
             kind: Kind::EvictionRecord { hash },
             is_guarded: self.guard(vnode, here, &version, holders),
+            is_quorum: false,
             key_len: 0,
             value_len: 0,
         };
@@ -211,7 +212,9 @@ impl Shard {
 fn touched(entry: &Entry, version: Version) -> Entry {
     let Version { tag, touch, expires_at, touched_at, .. } = version;
     match entry.value() {
-        Some(value) => Entry::live(tag, touch, expires_at, value.clone()).touched_at(touched_at),
+        Some(value) => Entry::live(tag, touch, expires_at, value.clone())
+            .touched_at(touched_at)
+            .with_quorum_mark(entry.quorum_mark()),
         None => entry.clone(),
     }
 }

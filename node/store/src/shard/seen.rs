@@ -74,7 +74,7 @@ impl Seen<'_> {
     #[doc(hidden)]
     #[must_use]
     pub fn to_entry(&self) -> Entry {
-        entry(self.rank(), || self.entries.value(self.at))
+        entry(self.entries, self.at, || self.entries.value(self.at))
     }
 
     /// Whether the value is a string. Only then are its bytes of use to readers.
@@ -130,13 +130,13 @@ impl Seen<'_> {
     }
 }
 
-/// The entry of this version. A tombstone asks for no value.
-pub(super) fn entry(version: Version, value: impl FnOnce() -> Value) -> Entry {
-    let Version { tag, touch, expires_at, touched_at, dead, .. } = version;
+/// The entry at `at`. A tombstone asks for no value.
+pub(super) fn entry(entries: &Entries, at: Loc, value: impl FnOnce() -> Value) -> Entry {
+    let Version { tag, touch, expires_at, touched_at, dead, .. } = entries.rank(at);
     let entry = if dead {
         Entry::marker(tag, touch, expires_at)
     } else {
-        Entry::live(tag, touch, expires_at, value())
+        Entry::live(tag, touch, expires_at, value()).with_quorum_mark(record::is_quorum(entries.head(at)))
     };
     entry.touched_at(touched_at)
 }

@@ -15,7 +15,8 @@ impl Shard {
         }
         let key = Key::new(self.entries.key(at)).expect("was a key when it was stored");
         let (summary, bytes) = (summary.to_bytes().into(), self.entries.stored(at, 0));
-        page.add_compressed(hash, Compressed { key, rank, summary, bytes });
+        let is_quorum = record::is_quorum(self.entries.head(at));
+        page.add_compressed(hash, Compressed { key, rank, summary, bytes, is_quorum });
         true
     }
 
@@ -28,13 +29,13 @@ impl Shard {
     pub(crate) fn restore(
         &mut self,
         place: Place<'_>,
-        rank: Version,
+        (rank, is_quorum): (Version, bool),
         body: Option<&Body<'_>>,
         is_spared: bool,
         now: UnixMillis,
     ) -> bool {
         self.entries.note_time(now);
-        let new = new(place, rank, body, is_spared, true, now);
+        let new = new(place, (rank, is_quorum), body, is_spared, true, now);
         if !self.insert(&new, Cause::Rebuild) {
             return false;
         }

@@ -129,7 +129,13 @@ impl Shard {
     ///
     /// One round may store thousands of values anew. In memory they would displace others faster than the log takes those.
     #[cold]
-    pub(super) fn renew_stub(&mut self, at: Loc, place: Place<'_>, entry: &Entry, now: UnixMillis) -> bool {
+    pub(super) fn renew_stub(
+        &mut self,
+        at: Loc,
+        place: Place<'_>,
+        (entry, is_quorum): (&Entry, bool),
+        now: UnixMillis,
+    ) -> bool {
         let (Some(flash), Some(Stub { summary, extent, .. }), Some(value)) =
             (&self.flash, self.stub(at), entry.value())
         else {
@@ -143,7 +149,11 @@ impl Shard {
         if is_renewed {
             let body = Body::stub(summary, extent);
             // The policy does not know stubs, so this is no use.
-            self.replace(at, &new(place, entry.rank(), Some(&body), false, true, now), Cause::Repair);
+            self.replace(
+                at,
+                &new(place, (entry.rank(), is_quorum), Some(&body), false, true, now),
+                Cause::Repair,
+            );
             self.shed(EVICTIONS, Need::Value);
         }
         is_renewed
@@ -217,14 +227,14 @@ impl Shard {
     pub(crate) fn put_stub(
         &mut self,
         place: Place<'_>,
-        rank: Version,
+        marked: (Version, bool),
         parts: (Summary, Extent),
         now: UnixMillis,
     ) {
         self.entries.note_time(now);
         if self.find(place, now).is_none() && self.eviction_record(place).is_none() {
             let body = Body::stub(parts.0, parts.1);
-            self.add(&new(place, rank, Some(&body), false, true, now), Cause::Rebuild);
+            self.add(&new(place, marked, Some(&body), false, true, now), Cause::Rebuild);
             self.shed(EVICTIONS, Need::Value);
         }
     }
@@ -242,7 +252,8 @@ impl Shard {
     pub(super) fn stub(&self, at: Loc) -> Option<Stub> {
         let summary = self.is_stub(at).then(|| self.entries.summary(at))??;
         let (vnode, key_hash, rank) = (self.entries.vnode(at), self.entries.hash(at), self.entries.rank(at));
-        Some(Stub { vnode, key_hash, rank, summary, extent: self.entries.extent(at) })
+        let is_quorum = record::is_quorum(self.entries.head(at));
+        Some(Stub { vnode, key_hash, rank, is_quorum, summary, extent: self.entries.extent(at) })
     }
 
     #[inline]

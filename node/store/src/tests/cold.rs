@@ -414,7 +414,9 @@ async fn stubs_and_buffered_values_pass_to_the_next_start() {
     for (key, held) in before.scan_held(HERE, None, usize::MAX, NOW).0 {
         match before.saved_form(held) {
             Held::Entry(entry) => drop(after.put(HERE, &key, entry, Cause::Rebuild, NOW)),
-            Held::Stub(stub) => after.put_stub(HERE, &key, stub.rank(), &stub.to_bytes(), NOW).unwrap(),
+            Held::Stub(stub) => {
+                after.put_stub(HERE, &key, (stub.rank(), stub.is_quorum()), &stub.to_bytes(), NOW).unwrap()
+            }
         }
     }
     after.sort_stubs();

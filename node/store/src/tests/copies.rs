@@ -19,7 +19,6 @@ fn sharing(policy: MemoryPolicy) -> Store {
         BESIDE => Role::Partner,
         _ => Role::Home,
     });
-    store.follow_default_levels(|key, _| key.starts_with(b"session"));
     assert!(store.take_hits().now_or_never().unwrap().popular.is_empty());
     store
 }
@@ -125,7 +124,7 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
     let edit = |ballot, to| Entry::edit(tag(1), tag(ballot), Some((text(to), LATER)));
     let touch = || Entry::live(tag(1), 1, LATER, text("a")).touched_at(tag(2));
     let (one, quorum) = ((Cause::User, Holders::Several), (Cause::User, Holders::Quorum));
-    let [hint, repair] = [Cause::Hint, Cause::Repair].map(|cause| (cause, Holders::Unknown));
+    let [hint, repair] = [Cause::Hint, Cause::Repair].map(|cause| (cause, Holders::Quorum));
     let cases = [
         ("set at one", vec![(set(1), one), (set(2), one)], false),
         ("edit at one", vec![(edit(2, "a"), one)], false),
@@ -136,9 +135,16 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
         ("touched at one", vec![(set(1), quorum), (touch(), one)], true),
         ("rewritten at quorum", vec![(set(1), one), (edit(2, "a"), quorum)], true),
         ("expiry edited at one", vec![(set(1), quorum), (edit(2, "a"), one)], true),
-        ("page by hint", vec![(set(1), hint)], true),
-        ("page by repair", vec![(set(1), repair)], false),
-        ("session by repair", vec![(set(1), repair)], true),
+        ("page by hint", vec![(set(1).with_quorum_mark(false), hint)], false),
+        ("page by repair", vec![(set(1).with_quorum_mark(false), repair)], false),
+        ("session by repair", vec![(set(1).with_quorum_mark(true), repair)], true),
+        ("from an older release", vec![(set(1), repair)], true),
+        (
+            "repair first",
+            vec![(set(1).with_quorum_mark(false), repair), (set(1).with_quorum_mark(true), hint)],
+            true,
+        ),
+        ("older release last", vec![(set(1), one), (set(1), repair)], false),
     ];
     for (policy, store) in each_by_use() {
         write(&store, THERE, &keys("fill", 2 * VALUES));
@@ -157,6 +163,25 @@ fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
             let held = vnodes.map(|vnode| store.holds(vnode, store.hash(&named(name, vnode))));
             assert_eq!(held, [true, *has_two, false], "{policy}: {name}");
         }
+    }
+}
+
+#[test]
+fn every_copy_of_a_value_tells_its_level_whatever_its_header_and_its_uses() {
+    for ((policy, store), is_quorum) in [false, true].into_iter().flat_map(|it| each_by_use().zip([it; 16])) {
+        for len in [1, 400, 20_000] {
+            let key = key(&format!("k{len}"));
+            let vnode = shoal_membership::ring::vnode_of(key.as_bytes(), 4);
+            let entry = |second, mark: bool| value(second, LATER, vec![0; len]).with_quorum_mark(mark);
+            store.put(vnode, &key, entry(1, !is_quorum), Cause::User, NOW);
+            store.put(vnode, &key, entry(2, is_quorum), Cause::User, NOW);
+            store.put(vnode, &key, entry(2, !is_quorum).touched_at(tag(3)), Cause::User, NOW);
+            let read = (0..100).filter_map(|_| store.get(vnode, &key, NOW));
+            let scanned = store.scan(vnode, None, usize::MAX, NOW).0.into_iter().map(|(_, entry)| entry);
+            let marks = Vec::from_iter(read.chain(scanned).map(|entry| entry.quorum_mark()));
+            assert!(marks.len() > 100 && marks.iter().all(|it| *it == Some(is_quorum)), "{policy}: {len}");
+        }
+        store.check();
     }
 }
 

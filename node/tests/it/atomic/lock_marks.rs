@@ -1,4 +1,4 @@
-//! The mark of a lock in each form that a value takes between nodes.
+//! The marks of a lock and of a level in each form that a value takes between nodes.
 
 use shoal_peer::batch::{Packed, Source};
 use shoal_proto::{
@@ -52,6 +52,23 @@ fn the_mark_travels_beside_an_unchanged_version() {
             Some(sent.detached()),
         ];
         assert_eq!(arrived.map(|it| it.unwrap().is_lock()), [sent.is_lock(); 6]);
+    }
+}
+
+#[test]
+fn the_mark_of_the_level_travels_and_leaves_that_of_a_lock_as_older_releases_read_it() {
+    // The flag of the value follows two tags, the expiry and the touch count.
+    const FLAG: usize = 26;
+    for mark in [None, Some(false), Some(true)] {
+        for value in [Value::default(), text(), text().into_lock()] {
+            let (is_lock, entry, mut bytes) =
+                (value.is_lock(), edit(value).with_quorum_mark(mark), Vec::new());
+            let arrived = [unpacked(&entry), wire::Entry::from(entry.clone()).try_into().unwrap()];
+            assert_eq!(arrived.each_ref().map(Entry::quorum_mark), [mark.filter(|_| !is_lock), mark]);
+            assert_eq!(arrived.map(|it| it.value().unwrap().is_lock()), [is_lock; 2]);
+            entry.pack(&mut bytes);
+            assert_eq!(bytes[FLAG] == 3, is_lock);
+        }
     }
 }
 

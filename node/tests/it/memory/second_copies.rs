@@ -9,6 +9,7 @@ use crate::{
 };
 use redis::Value;
 use shoal_node::store::{EvictionPolicy, MemoryPolicy};
+use shoal_proto::types::Key;
 
 /// A node has room for about so many values of a [`flood`].
 const VALUES: usize = 240;
@@ -130,6 +131,39 @@ async fn the_level_decides_how_many_copies_stay_whatever_the_command_and_the_siz
         ("count", "INCR @", 2),
     ];
     expect_copies(&cluster, &rows).await;
+}
+
+/// The mark of the level on each copy of `key`.
+fn marks(cluster: &TestCluster, key: &'static str) -> [Option<bool>; 3] {
+    [0, 1, 2].map(|i| {
+        let (local, key) = (cluster.node(i).local(), Key::new(key).unwrap());
+        local.store.peek(local.cluster.view().vnode_of(key.as_bytes())?, &key, local.now())?.quorum_mark()
+    })
+}
+
+#[tokio::test]
+async fn copies_keep_their_levels_through_a_rolling_restart_without_snapshots() {
+    let mut cluster = start(EvictionPolicy::Lru).await;
+    let rows = [
+        ("page", "SET page v", false),
+        ("large", "SET large +", false),
+        ("session", "CL QUORUM SET session v", true),
+        ("session", "EXPIRE session 900", true),
+        ("cart", "CL QUORUM SET cart +", true),
+        ("count", "INCR count", true),
+    ];
+    for (key, command, is_quorum) in rows {
+        assert_eq!(each(&cluster, 0, 1, &command.replace('+', &"x".repeat(66_000))).await, 1);
+        eventually(command, async || marks(&cluster, key) == [Some(is_quorum); 3]).await;
+    }
+    for i in 0..3 {
+        cluster.stop_node(i).await;
+        cluster.start_node(i).await;
+        wait_linked(&cluster).await;
+        for (key, command, is_quorum) in rows {
+            eventually(command, async || marks(&cluster, key) == [Some(is_quorum); 3]).await;
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -464,7 +464,9 @@ impl Driver<'_, '_> {
         // Made in any case, since the answer depends on it; less is left for what does not.
         let _ = self.batch.coordinator.may_add();
         let quorums = Quorums::of(&goal, &self.view().holders(self.request.vnode));
-        let change = Change::Entry(mutants::repaired(winner));
+        // Answers do not tell how the value was written. A read above ONE relies on a quorum from now on, as such a write does.
+        let change =
+            Change::Entry(mutants::repaired(winner).with_quorum_mark(self.request.level != Consistency::One));
         self.spread(Writing::of_repair(self.owned_key(), change, quorums, (read, found)));
     }
 

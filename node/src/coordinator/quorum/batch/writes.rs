@@ -96,6 +96,7 @@ impl Driver<'_, '_> {
             && (!is_led || writing.attempt.leader == 0)
             && coordinator.writes_to_minority(view, self.key(), &RequestOptions::default());
         writing.lingers = false;
+        writing.change.mark_level(level != Consistency::One);
         self.spread(writing);
     }
 
@@ -169,12 +170,7 @@ impl Driver<'_, '_> {
             }
             let (to, cause) =
                 (Address { view, vnode, owner, key }, if is_repair { Cause::Repair } else { Cause::User });
-            let mut told = coordinator.deliveries.send_at_level(
-                to,
-                change.clone(),
-                (cause, is_above_one),
-                self.deadline(),
-            );
+            let mut told = coordinator.deliveries.send(to, change.clone(), cause, self.deadline());
             match told.try_recv() {
                 Ok(outcome) => is_stale |= self.hear_write(&mut writing.attempt, place, outcome),
                 Err(_) if is_awaited => self.await_delivery(asked, told),
