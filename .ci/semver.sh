@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly RELEASED=72656bf
+readonly RELEASED=c36f59f
 readonly CRATES=(proto membership client node models sim)
 # docs/CHANGELOG.md announces that enums, results and generated messages of these crates gain variants and fields.
 readonly GROWING_CRATES='proto|node'

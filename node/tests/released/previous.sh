@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
-readonly COMMIT=72656bf5e1e2d3bdcaaabef49c8d506969b36dc0
+readonly COMMIT=c36f59fd202b84e33b6dd43a84b467a73128eac6
 readonly COMMAND=$PWD/target/released/shoal-${COMMIT:0:7}
 
 build() {

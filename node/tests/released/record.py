@@ -3,8 +3,8 @@
 
     SHOAL=path/to/that/release node/tests/released/record.py COMMIT
 
-An archive has the state and the snapshots of three nodes, their backup, and a node with flash. `it/upgrades/contents.rs` expects what
-the functions here write. An archive is recorded once: a new release adds a function to `CONTENTS`.
+An archive has the state and the snapshots of three nodes, their backup, a node with flash, and two nodes that have evicted.
+`it/upgrades/` expects what the functions here write. An archive is recorded once: a new release adds a function to `CONTENTS`.
 It runs in a network namespace of its own, because the state names the ports. That needs Linux, `unshare` and `ip`.
 """
 
@@ -20,7 +20,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "benches"))
 from lib.harness.nodes import LOOPBACK, SHOAL, Server, serve_command, whole
-from lib.harness.resp import Command
+from lib.harness.resp import Command, as_text
 from lib.harness.wait import wait_for
 
 PORTS, MEMCACHED = [7379, 7479, 7579], 11211
@@ -110,6 +110,10 @@ def locks(node: Server) -> None:
     write(node, ["SHOAL.LOCK held 900000", f"EXPIREAT held {EXPIRY}", f"SET like-a-lock lock:1798800000000001 NX EXAT {EXPIRY}"])
 
 
+def order_of_pipelines(_: Server) -> None:
+    run("config set pipeline_order slot")
+
+
 # What each release has added.
 CONTENTS = {
     "fefa150": strings,
@@ -118,6 +122,7 @@ CONTENTS = {
     "0ac8feb": compressed_values_and_levels,
     "6411937": edits_at_one,
     "72656bf": locks,
+    "c36f59f": order_of_pipelines,
 }
 
 
@@ -153,6 +158,30 @@ def record_flash(stack: ExitStack, folder: Path) -> None:
     stop([node])
 
 
+def record_doubts(stack: ExitStack, folder: Path) -> None:
+    """A client clears a prefix while node 0 is away. Only the snapshot of node 1 then knows that the keys of node 0 must go too."""
+    flags = ["--seed=" + ",".join(f"{LOOPBACK}:{port + 3}" for port in PORTS[:2]), "--replicas=2", "--max-memory=16MiB", "--eviction-policy=lru"]
+    away, node = whole([serve(stack, folder, n, *flags) for n in range(2)])
+    client, names = node.connect(), [f"{prefix}:{n}" for prefix in ["cleared", "kept"] for n in range(100)]
+    write(node, (["SET", name, name] for name in names), level="ONE")
+    # More than one node holds, and less than both do.
+    for n in range(1_100):
+        write(node, [["SET", f"filler:{n}", "x" * 20_000]], level="ONE")
+        time.sleep(0.01)
+    began = time.monotonic()
+    wait_for("the owners have settled", lambda: all(it.metric("settled_lag_seconds") < time.monotonic() - began for it in [away, node]))
+    run("flush --prefix filler: --yes")
+    locks(node)
+    if len(as_text(client.ask("KEYS", "*"))) != len(names) + 2:
+        sys.exit("error: a key has lost its last copy")
+    stop([away])
+    listed = as_text(client.ask("KEYS", "cleared:*"))
+    if not 0 < len(listed) < 100:
+        sys.exit(f"error: one node has {len(listed)} of 100 keys, and each must hold some alone")
+    client.ask("DEL", *listed)
+    stop([node])
+
+
 def main() -> None:
     if not sys.argv[1:] or (release := sys.argv[1]) not in CONTENTS or "SHOAL" not in os.environ:
         sys.exit(__doc__)
@@ -165,6 +194,8 @@ def main() -> None:
         record_cluster(stack, Path(folder), releases)
         if "25a8092" in releases:
             record_flash(stack, Path(folder, "flash"))
+        if "c36f59f" in releases:
+            record_doubts(stack, Path(folder, "doubts"))
         # The dictionary of this level spans all copies of a value.
         subprocess.run(["tar", "--sort=name", "--use-compress-program=xz -9", "-cf", archive, "-C", folder, "."], check=True)
     if (size := archive.stat().st_size) > MAX_BYTES:

@@ -5,7 +5,7 @@ use crate::upgrades::previous;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs node/tests/released/previous.sh"]
-async fn a_region_of_72656bf_exchanges_changes_with_one_of_today() {
+async fn a_region_of_c36f59f_exchanges_changes_with_one_of_today() {
     let mut eu = Region::new(1, SMALL);
     let mut us = beside(&eu, "us", SMALL);
     eu.name("eu", &format!("us={}", us.listen[0].grpc));

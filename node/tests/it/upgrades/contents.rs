@@ -22,11 +22,19 @@ pub(super) enum Release {
     Levels,
     EditsAtOne,
     Locks,
+    Doubts,
 }
 
 impl Release {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Strings, Self::Collections, Self::Streams, Self::Levels, Self::EditsAtOne, Self::Locks];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Strings,
+        Self::Collections,
+        Self::Streams,
+        Self::Levels,
+        Self::EditsAtOne,
+        Self::Locks,
+        Self::Doubts,
+    ];
     pub(super) const LAST: Self = Self::ALL[Self::ALL.len() - 1];
 
     pub(super) fn and_later(self) -> impl Iterator<Item = Self> {
@@ -41,6 +49,7 @@ impl Release {
             Self::Levels => "0ac8feb",
             Self::EditsAtOne => "6411937",
             Self::Locks => "72656bf",
+            Self::Doubts => "c36f59f",
         }
     }
 
@@ -53,6 +62,7 @@ impl Release {
             Self::Levels => 600 + 2,
             Self::EditsAtOne => 100,
             Self::Locks => 2,
+            Self::Doubts => 0,
         }
     }
 }
@@ -75,6 +85,9 @@ pub(super) async fn check_state(release: Release, node: &ListenAddresses) {
     if release >= Release::Levels {
         assert_eq!(levels(node.grpc, "user").await, ["shop QUORUM QUORUM"]);
     }
+    if release >= Release::Doubts {
+        check(&mut connect(node.resp).await, "CONFIG GET pipeline_order", "[pipeline_order slot]").await;
+    }
 }
 
 /// The keys, and the settings that a backup has too.
@@ -96,6 +109,7 @@ pub(super) async fn check_data(release: Release, node: &ListenAddresses, level: 
                 database_levels.push("4 ONE ONE ONE ONE");
             }
             Release::Locks => check_locks(client).await,
+            Release::Doubts => {}
         }
         check(client, "SELECT 0", "OK").await;
         key_count += part.added_keys();
@@ -193,7 +207,7 @@ async fn check_edits_at_one(client: &mut MultiplexedConnection, node: &ListenAdd
     assert_eq!(tally, (0..10).map(|field| (field, 200)).collect());
 }
 
-async fn check_locks(client: &mut MultiplexedConnection) {
+pub(super) async fn check_locks(client: &mut MultiplexedConnection) {
     let held = ask(client, "GET held").await;
     assert!(held.strip_prefix("lock:").is_some_and(|token| token.parse::<u64>().is_ok()), "{held}");
     check(client, "EXPIRETIME held; SHOAL.LOCK held 1", &format!("{EXPIRY}; nil")).await;

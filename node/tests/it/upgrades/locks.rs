@@ -1,4 +1,4 @@
-//! Today's nodes mark their locks, and those of the last release know them by their text.
+//! The mark of a held lock passes between today's nodes and those of the last release.
 
 use super::{previous, restart};
 use crate::{

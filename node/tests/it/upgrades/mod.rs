@@ -41,7 +41,7 @@ async fn restart(processes: &mut Processes, i: usize, command: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs node/tests/released/previous.sh"]
-async fn calls_reach_a_node_of_72656bf_and_come_from_it() {
+async fn calls_reach_a_node_of_c36f59f_and_come_from_it() {
     let options = ["--request-timeout", "20s", "--vnodes", "64"];
     let mut processes = Processes::start_by(&previous(), 2, 0, options);
     processes.all_ready().await;

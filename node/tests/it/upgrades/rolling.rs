@@ -32,7 +32,7 @@ struct Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs node/tests/released/previous.sh"]
-async fn no_request_fails_through_an_upgrade_from_72656bf_and_back() {
+async fn no_request_fails_through_an_upgrade_from_c36f59f_and_back() {
     let (old, new) = (previous(), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
     processes.threads = vec![8, 1, 3, 24];

@@ -1,11 +1,12 @@
 //! Today's nodes open what the releases have stored: state files, snapshots and backups.
 
 use super::{
-    contents::{Release, check_data, check_state, check_values, levels},
+    contents::{Release, check_data, check_locks, check_state, check_values, levels},
     previous,
 };
 use crate::{
     members::processes::serve,
+    protocols::databases::{check, connect_at_all},
     support::{
         child::{self, Process},
         cluster::{PATIENCE, TestCluster, connect, eventually},
@@ -71,6 +72,45 @@ async fn the_flash_of_each_release_opens_whole() {
         let values = (0..count).map(|n| (format!("cold:{n}"), format!("{n:08}").repeat(512)));
         check_values(&mut connect(listen.resp).await, values).await;
         assert!(metric(&http_get(listen.http, "/metrics").await.1, "shoal_flash_reads_total") > 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs network namespaces"]
+async fn the_doubts_and_lock_marks_of_each_release_still_hold() {
+    if !in_own_network("upgrades::stored::the_doubts_and_lock_marks_of_each_release_still_hold") {
+        return;
+    }
+    for release in Release::Doubts.and_later() {
+        let (folder, listen) = (unpack(release), default_addresses());
+        let (doubts, listen, mut nodes) = (folder.path().join("doubts"), &listen[..2], Vec::new());
+        // Node 1 keeps the doubt for node 0, which had stopped before it.
+        for i in [1, 0] {
+            let mut command = serve(listen, listen[i], &doubts.join(format!("state-{i}")));
+            command.args(
+                "--replicas 2 --max-memory 16MiB --eviction-policy lru --request-timeout 20s".split(' '),
+            );
+            command.arg("--snapshot-dir").arg(doubts.join(format!("snapshot-{i}")));
+            let node = Process::start(format!("node {i}"), &mut command);
+            eventually("it has its snapshot", async || node.stderr().contains("snapshot restored")).await;
+            nodes.push(node);
+        }
+        for node in listen {
+            ready(node).await;
+            eventually("it has a quorum", async || http_get(node.http, "/health/quorum").await.0 == 200)
+                .await;
+        }
+        let client = &mut connect_at_all(listen[0].resp).await;
+        check_values(client, (0..100).map(|n| (format!("cleared:{n}"), "nil".into()))).await;
+        check_values(client, (0..100).map(|n| (format!("kept:{n}"), format!("kept:{n}")))).await;
+        check_locks(client).await;
+
+        // Only the mark tells the lock from the string.
+        let value = "x".repeat(50_000);
+        for n in 0..1_000 {
+            check(client, &format!("SET flood:{n} {value}"), "OK").await;
+        }
+        check(client, "EXISTS held; EXISTS like-a-lock", "1; 0").await;
     }
 }
 
