@@ -523,7 +523,13 @@ pub const DBSIZE_COUNTED: u64 = 100_000;
 pub(crate) const SOLE_COPY_PATIENCE: Duration = Duration::from_millis(500);
 /// The patterns of listings that a node keeps for one absent owner. A further one puts all keys of its vnodes in doubt.
 pub(crate) const DOUBT_PATTERNS: usize = 16;
-/// The bytes of all doubts, beyond which no further pattern is kept.
+/// The missed keys that a node keeps for absent owners, and as many for itself. Each takes 18 bytes in a snapshot.
+pub(crate) const DOUBT_KEYS: usize = 250_000;
+/// Those in one message.
+pub(crate) const DOUBT_PAGE_KEYS: usize = 2_048;
+/// For so long after a doubt is delivered, values may arrive that its owner has sent before it.
+pub(crate) const DOUBT_LINGER: Duration = Duration::from_secs(2);
+/// The bytes of all patterns in doubts, beyond which no further one is kept.
 pub(crate) const DOUBT_BYTES: usize = 2 * 1024 * 1024;
 
 /// Keys in one page of a scan, whatever was asked for.

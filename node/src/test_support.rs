@@ -12,7 +12,7 @@ use shoal_membership::{
     cluster_time::Judgement,
     env::{ManualClock, MemoryState},
 };
-use shoal_peer::message::{Doubt, KeyPattern, TagRange};
+use shoal_peer::message::{Doubt, DoubtPage, KeyPattern, TagRange};
 use shoal_proto::types::{
     Cause, Consistency, Entry, Handover, Key, Member, NodeId, NodeState, OwnerTable, Phase, RingRecord,
     Settings, Trust, UnixMillis, Value, Vnode, WriterId,
@@ -151,11 +151,11 @@ pub(crate) fn put_value(local: &LocalReplica, name: &str) -> (Key, Vnode) {
 }
 
 /// The doubt that a listing of `glob` in all vnodes leaves for `owner`.
-pub(crate) fn doubt_about(keeper: &LocalReplica, owner: &NodeId, glob: &'static str) -> Doubt {
+pub(crate) fn doubt_about(keeper: &LocalReplica, owner: &NodeId, glob: &'static str) -> DoubtPage {
     let tags =
         TagRange { above: None, through: keeper.clock.tick(keeper.now(), WriterId::client(0)).unwrap() };
     let vnodes = keeper.cluster.view().my_vnodes().into_iter().map(|vnode| (vnode, tags)).collect();
-    Doubt { owner: owner.clone(), keys: Some(KeyPattern { keyspace: 0, glob: glob.into() }), vnodes }
+    Doubt { owner: owner.clone(), keys: Some(KeyPattern { keyspace: 0, glob: glob.into() }), vnodes }.into()
 }
 
 /// The settings of a node alone.

@@ -59,8 +59,8 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// Serves a call of `peer`.
     fn answer_call(&self, peer: &NodeId, request: Request) -> Served;
 
-    /// Adds one answer for each operation.
-    fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut);
+    /// Adds one answer for each operation of `peer`.
+    fn answer_batch(&self, peer: &NodeId, ops: &Ops, answers: &mut AnswersMut);
 }
 
 /// Where a request came from.
@@ -419,12 +419,13 @@ impl<H: Handler> Session<'_, H> {
         if !is_late(at, Duration::from_millis(deadline_ms.into())) {
             match self.cores.and_then(|cores| Some((cores, cores.split(ops)?))) {
                 Some((cores, shares)) => {
-                    let handler = Arc::new(self.handler.clone());
-                    let answer =
-                        move |ops: &Ops, answers: &mut AnswersMut| handler.answer_batch(ops, answers);
+                    let shared = Arc::new((self.handler.clone(), self.peer.clone()));
+                    let answer = move |ops: &Ops, answers: &mut AnswersMut| {
+                        shared.0.answer_batch(&shared.1, ops, answers)
+                    };
                     cores.answer((ops, shares), answer, &mut self.answers).await;
                 }
-                None => self.handler.answer_batch(ops, &mut self.answers),
+                None => self.handler.answer_batch(&self.peer, ops, &mut self.answers),
             }
         }
         self.writer.push_batch(BatchHead { id, deadline_ms: 0 }, self.answers.as_bytes());

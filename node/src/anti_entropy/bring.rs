@@ -74,13 +74,13 @@ impl Bringing<'_> {
         self.send_eviction_records(&evicted).await
     }
 
-    /// Gives `holder` the [doubts](crate::doubts) that the receivers keep for it. It then evicts such values instead of sending them.
+    /// Gives `holder` the [doubts](crate::doubts) that the receivers keep for it. It then sends no such value.
     async fn forward_doubts(&self, holder: usize, held: &[Missing]) -> Option<()> {
         let replicas = &self.settle.replicas;
         let node = |place: usize| &self.view.member(self.group.owners[place]).node_id;
         for place in 0..self.group.owners.len() {
             if replicas.local.cluster_evicts() && held.iter().any(|it| it.to.contains(&place)) {
-                replicas.forward_doubts(node(place), node(holder), self.vnode).await?;
+                replicas.forward_doubts(node(place), node(holder), self.vnode..=self.vnode).await?;
             }
         }
         Some(())
@@ -262,7 +262,7 @@ mod tests {
             let locals = [0, 1, 2].map(|it| &nodes[it].replicas().local);
             let [(listed, vnode), (other, _)] = ["{a}:page", "{a}:user"].map(|it| put_value(locals[2], it));
             let doubt = doubt_about(locals[0], nodes[2].id(), "*:page");
-            locals[..2].iter().for_each(|keeper| keeper.keep_doubt(doubt.clone()));
+            locals[..2].iter().for_each(|keeper| _ = keeper.keep_doubts(nodes[2].id(), doubt.clone()));
             locals[driver].vnodes.popularity.note_eviction();
 
             let (node, cluster) = (&nodes[driver], locals[driver].cluster.clone());
@@ -277,7 +277,10 @@ mod tests {
             );
             let stamp = view.stamp(vnode).unwrap();
             let group = &Group { owners: vec![0, 1, 2], stamp, vnodes: vec![vnode], settles: true };
-            Bringing { settle, view, group, vnode }.mend(None, doubt.vnodes[0].1.through).await.unwrap();
+            Bringing { settle, view, group, vnode }
+                .mend(None, doubt.patterns[0].vnodes[0].1.through)
+                .await
+                .unwrap();
 
             let holders = |key| locals.iter().filter(|it| it.store.peek(vnode, key, NOW).is_some()).count();
             assert_eq!((holders(&listed), holders(&other)), (0, 3));

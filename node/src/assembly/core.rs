@@ -295,7 +295,7 @@ fn local_replica(
     });
     if let Some(resumed) = resumed {
         resumed.restore_promises(&local);
-        resumed.doubts.into_iter().for_each(|doubt| local.keep_doubt(doubt));
+        resumed.doubts.into_iter().for_each(|(owner, page)| _ = local.keep_doubts(&owner, page));
     }
     Ok((local, unspent))
 }

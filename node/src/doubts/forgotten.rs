@@ -1,7 +1,8 @@
 //! Raises a doubt for an absent owner once this node has forgotten a write from the time of that absence.
 //!
 //! A busy cache evicts a value that was written at ONE, and then drops its eviction record. Hints are bounded too, so nothing may be left
-//! to outrank the older value on the absent owner. Only the home of a vnode judges this, because it keeps new values longest.
+//! to outrank the older value on the absent owner. Only the home of a vnode judges this, because it keeps new values longest. An owner that
+//! another one reaches is not absent.
 
 use crate::replica::{Replicas, owners::home};
 use shoal_membership::ClusterView;
@@ -34,7 +35,7 @@ pub(super) async fn watch(replicas: &Replicas) {
             let since = before.get(node).copied().unwrap_or(began);
             silent_since.insert(node.clone(), since);
             if is_absent {
-                doubt_if_forgotten(replicas, &view, member, since);
+                doubt_if_forgotten(replicas, &view, member, since).await;
             }
         }
         replicas.peers.cores.ticks.next(LOOK).await;
@@ -45,8 +46,8 @@ fn overdue(replicas: &Replicas, view: &Arc<ClusterView>, member: u16) -> Duratio
     replicas.peers.links_of(view).to(member).map_or(Duration::ZERO, |links| links.overdue(Instant::now()))
 }
 
-fn doubt_if_forgotten(Replicas { local, .. }: &Replicas, view: &ClusterView, absent: u16, since: UnixMillis) {
-    let mut vnodes = view.my_vnodes();
+async fn doubt_if_forgotten(replicas: &Replicas, view: &ClusterView, absent: u16, since: UnixMillis) {
+    let (local, mut vnodes) = (&replicas.local, view.my_vnodes());
     // In a minority, this node is the one that is absent.
     let is_minority =
         |owners: &[u16]| 2 * owners.iter().filter(|it| view.member(**it).live).count() < owners.len();
@@ -56,11 +57,15 @@ fn doubt_if_forgotten(Replicas { local, .. }: &Replicas, view: &ClusterView, abs
             && !is_minority(view.owners(*vnode))
             && home(view, *vnode) == view.my_index()
     });
+    let Some(first) = vnodes.first() else { return };
+    let witnesses = view.co_owners(*first).filter(|it| *it != absent && replicas.can_ask(view, *it));
+    let witnesses = Vec::from_iter(witnesses.chain(view.my_index()));
     // A flush drops versions too, but the ring record tells the owner of that.
-    if !vnodes.is_empty()
-        && let Some(through) = local.store.newest_forgotten().filter(|tag| tag.millis() > since)
+    if let Some(through) = local.store.newest_forgotten().filter(|tag| tag.millis() > since)
+        && !matches!(replicas.who_reaches(view, &witnesses, absent).await, Ok(Some(_)))
     {
         let vnodes = vnodes.into_iter().map(|vnode| (vnode, TagRange { above: None, through })).collect();
-        local.keep_doubt(Doubt { owner: view.member(absent).node_id.clone(), keys: None, vnodes });
+        let owner = &view.member(absent).node_id;
+        local.keep_doubts(owner, Doubt { owner: owner.clone(), keys: None, vnodes }.into());
     }
 }

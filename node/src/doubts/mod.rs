@@ -1,47 +1,55 @@
-//! Keeps what clients have removed from coming back with an owner that was not heard.
+//! Keeps what clients have removed from coming back with an owner that was absent.
 //!
 //! Once owners evict, one of them may be alone with a value. A change of a named key leaves a version that outranks that value. Where
-//! there is no such version, the owner gets a *doubt*, which names keys and tags:
+//! there is no such version, the other owners keep a *doubt* for it, which names keys and tags:
 //!
 //! - A listing has gone on without it, so a client may have deleted all that it was shown (`operations/scan/pages.rs`).
 //! - A round has found a key missing, and its edit may rank below a recent value (`coordinator/atomic/unheard.rs`).
-//! - A change of expiry has found nothing on half of the owners, who can run no round (`coordinator/quorum/batch/jobs.rs`).
+//! - A change of expiry has found nothing on half of the owners, who can run no round (`coordinator/quorum/batch/unheard.rs`).
 //! - The others have forgotten writes that it has missed (`forgotten`).
 //!
-//! `replica/doubts.rs` keeps doubts, and snapshots carry them. This module delivers them, and `resolve` evicts the values in doubt that
-//! no other owner holds. Any owner may evict those at any time, so quorums and rounds need no rule for it.
+//! `replica/doubts/` keeps doubts, and snapshots carry them. `sim/models/src/doubts.rs` checks these rules:
 //!
-//! A copy that is made before the doubt arrives would keep its value for good. So a refetch skips such a value, a pass of anti-entropy
-//! forwards the doubts first, and a listing asks the owners again once they keep its doubt.
+//! 1. **Owners raise a doubt, and only about one that they see absent.** A coordinator that merely cannot reach an owner asks through another.
+//! 2. **They take no value in doubt from that owner,** by a round, a repair or a copy. Their copy would vouch for it.
+//! 3. **The owner hides its values in doubt,** and `resolve` evicts those that no other owner holds. Any owner may evict at any time, so
+//!    quorums need no rule for it. If two halves of the owners doubt each other, neither hides anything.
+//! 4. **The others keep the doubt until the owner has resolved it.** It needs their answers for that, so they are not safe to stop.
 //!
 //! **Rejected:** dropping all sole copies after every absence, which empties a third of the cache at each restart. Failing a listing
-//! while one owner is down.
+//! while one owner is down. A tombstone for each miss, which would displace values.
 //!
 //! **Cost:** a client that only looks at a listing still costs the absent owner those cold keys.
 
 mod forgotten;
 mod resolve;
+#[cfg(test)]
+mod tests;
 
-use crate::replica::Replicas;
-use futures::future::{join_all, join3};
-use shoal_peer::message::{KeepDoubt, PeerError};
-use shoal_proto::types::NodeId;
+use crate::{limits, replica::Replicas};
+use futures::future::{join, join_all, join3};
+use shoal_proto::types::{NodeId, Vnode};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// The pause between attempts. An owner that has returned serves its values in doubt for about so long.
 const RETRY: Duration = Duration::from_millis(20);
+/// The pause between the questions whether an owner has resolved its doubts.
+const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// How long another node has to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// From the first key to the last vnode.
+const ALL: ((Vnode, u64), Vnode) = ((Vnode(0), 0), Vnode(u16::MAX));
 
 /// Works until `shutdown`.
 pub(crate) async fn run(replicas: Replicas, shutdown: CancellationToken) {
     let resolving = replicas.peers.cores.in_background(resolve::own_doubts(&replicas));
+    let keeping = join(deliver_all(&replicas), forget_resolved(&replicas));
     tokio::select! {
         biased;
         () = shutdown.cancelled() => {}
-        _ = join3(deliver_all(&replicas), forgotten::watch(&replicas), resolving) => {}
+        _ = join3(keeping, forgotten::watch(&replicas), resolving) => {}
     }
 }
 
@@ -49,7 +57,7 @@ async fn deliver_all(replicas: &Replicas) {
     let doubts = &replicas.local.vnodes.doubts;
     let mut added = doubts.added.subscribe();
     loop {
-        let mut owners = doubts.owners();
+        let mut owners = doubts.pending_owners();
         owners.retain(|owner| owner != replicas.local.cluster.glance().me());
         if !owners.is_empty() {
             join_all(Vec::from_iter(owners.iter().map(|owner| deliver(replicas, owner)))).await;
@@ -61,16 +69,37 @@ async fn deliver_all(replicas: &Replicas) {
 }
 
 /// Sends `owner` its doubts if it can be reached. A node that is no member any more has no values left.
-async fn deliver(Replicas { local, peers }: &Replicas, owner: &NodeId) {
+async fn deliver(replicas: &Replicas, owner: &NodeId) {
+    let Replicas { local, peers } = replicas;
     let is_member = local.cluster.view().record().is_some_and(|record| record.index_of(owner).is_some());
-    if is_member && !peers.is_up(owner) {
-        return;
-    }
-    let each = local.vnodes.doubts.of(owner).into_iter().map(|doubt| async move {
-        let call = KeepDoubt { doubt: doubt.clone() };
-        if !is_member || peers.ask(owner, call, TIMEOUT).await != Err(PeerError::NoReply) {
-            local.end_doubt(&doubt);
+    while !is_member || peers.is_up(owner) {
+        let page = local.vnodes.doubts.page(owner, ALL.0, ALL.1, limits::DOUBT_PAGE_KEYS);
+        if page.is_empty() || (is_member && !replicas.give_doubts(owner, owner, &page).await) {
+            return;
         }
-    });
-    join_all(Vec::from_iter(each)).await;
+        local.end_doubts(owner, &page);
+    }
+}
+
+/// Forgets the delivered doubts of each owner once it has resolved them, and what it has sent before them has arrived.
+async fn forget_resolved(replicas: &Replicas) {
+    let doubts = &replicas.local.vnodes.doubts;
+    let mut added = doubts.added.subscribe();
+    let forget = async |(owner, at): (NodeId, Instant)| {
+        // One that is away again keeps its doubts in its snapshot, or has lost their values.
+        if at.elapsed() >= limits::DOUBT_LINGER
+            && (!replicas.peers.is_up(&owner)
+                || replicas.get_doubts(&owner, &owner, ALL).await.is_some_and(|own| own.is_empty()))
+        {
+            doubts.forget_delivered(&owner, at);
+        }
+    };
+    loop {
+        if doubts.concern(|owner| owner != replicas.local.cluster.glance().me()) {
+            join_all(Vec::from_iter(doubts.delivered().into_iter().map(forget))).await;
+            sleep(ASK_AGAIN).await;
+        } else if added.changed().await.is_err() {
+            return;
+        }
+    }
 }

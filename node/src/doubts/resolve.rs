@@ -4,7 +4,7 @@ use super::TIMEOUT;
 use crate::{limits, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
-use shoal_peer::message::{Doubt, HashedKey, PeerError, ReportHits, Vouch};
+use shoal_peer::message::{DoubtPage, HashedKey, PeerError, ReportHits, Vouch};
 use shoal_proto::types::{Tag, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,11 +33,11 @@ pub(super) async fn own_doubts(replicas: &Replicas) {
 }
 
 /// Leaves the doubts of the vnodes whose other owners do not answer.
-async fn resolve(replicas: &Replicas, view: &ClusterView, doubts: &[Doubt]) {
+async fn resolve(replicas: &Replicas, view: &ClusterView, doubts: &DoubtPage) {
     // Vnodes with the same owners share their messages.
     let mut groups = BTreeMap::<BTreeSet<u16>, BTreeSet<Vnode>>::new();
-    for (vnode, _) in doubts.iter().flat_map(|doubt| &doubt.vnodes) {
-        groups.entry(view.co_owners(*vnode).collect()).or_default().insert(*vnode);
+    for vnode in doubts.vnodes() {
+        groups.entry(view.co_owners(vnode).collect()).or_default().insert(vnode);
     }
     for (mut others, vnodes) in groups {
         // It does without owners that are down, unless all are: this node may be the one that is cut off.
@@ -51,10 +51,9 @@ async fn resolve(replicas: &Replicas, view: &ClusterView, doubts: &[Doubt]) {
             if walk(replicas, view, &others, vnodes).await.is_none() {
                 break;
             }
-            for Doubt { owner, keys, vnodes: all } in doubts {
-                let vnodes = all.iter().copied().filter(|(vnode, _)| vnodes.contains(vnode)).collect();
-                replicas.local.end_doubt(&Doubt { owner: owner.clone(), keys: keys.clone(), vnodes });
-            }
+            let mut resolved = doubts.clone();
+            resolved.retain(|vnode| vnodes.contains(&vnode));
+            replicas.local.end_doubts(view.me(), &resolved);
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::{admin::StopRisk, limits, mutant, replica::LocalReplica};
 use shoal_membership::{ClusterView, ring::change::meets_every_quorum};
-use shoal_proto::types::{Consistency, Member, Vnode};
+use shoal_proto::types::{Consistency, Member, NodeId, Vnode};
 use std::collections::BTreeSet;
 
 /// Those of the `reached` members whose answers count.
@@ -59,6 +59,18 @@ pub(super) fn risk_of_edits(local: &LocalReplica) -> Option<StopRisk> {
     let tails = acceptor.vnodes_with_tails().into_iter().filter_map(|vnode| acceptor.tail(vnode));
     let vnodes =
         tails.filter(|it| local.now().saturating_since(it.start().millis()) > limits::LEADER_LEASE).count();
+    (vnodes > 0).then_some(StopRisk::Alone(vnodes as u32))
+}
+
+/// The risk to the keys of an owner that has returned. It evicts its values in doubt for which no other owner vouches.
+pub(super) fn risk_of_doubts(local: &LocalReplica) -> Option<StopRisk> {
+    let view = local.cluster.view();
+    let has_returned = |owner: &NodeId| {
+        owner != view.me() && view.members().iter().any(|member| member.live && member.node_id == *owner)
+    };
+    let doubts = Some(&local.vnodes.doubts).filter(|doubts| doubts.concern(has_returned))?;
+    let vnodes =
+        view.held_vnodes().into_iter().filter(|vnode| doubts.concern_vnode(*vnode, has_returned)).count();
     (vnodes > 0).then_some(StopRisk::Alone(vnodes as u32))
 }
 
@@ -122,6 +134,19 @@ mod tests {
             cluster.observe_reachable(&node_id(2), false);
             assert_eq!(keys_without_quorum(&cluster.view()), 1.0);
         }
+    }
+
+    #[tokio::test]
+    async fn an_owner_is_needed_until_another_has_resolved_its_doubts() {
+        let nodes = crate::assembly::testing::TestNode::cluster(3, 3).await;
+        let (local, owner) = (&nodes[0].replicas().local, nodes[1].id());
+        let (doubts, page) = (&local.vnodes.doubts, crate::test_support::doubt_about(local, owner, "*"));
+        local.keep_doubts(owner, page.clone());
+        assert!(risk_of_doubts(local).is_some());
+        local.end_doubts(owner, &page);
+        assert!(risk_of_doubts(local).is_some());
+        doubts.forget_delivered(owner, doubts.delivered()[0].1);
+        assert_eq!(risk_of_doubts(local), None);
     }
 
     #[test]

@@ -500,6 +500,7 @@ impl ClusterInfo for NodeFacts {
         let view = self.parts.cluster.view();
         stop_risk(&view, |member| member.node_id == *view.me())
             .or_else(|| checks::risk_of_edits(&self.parts.local))
+            .or_else(|| checks::risk_of_doubts(&self.parts.local))
     }
 
     fn zone_stop_risk(&self) -> Option<StopRisk> {
@@ -508,6 +509,7 @@ impl ClusterInfo for NodeFacts {
         let gossiped = |member: &Member| view.nodes().get(&member.node_id).map(|node| &node.zone);
         stop_risk(&view, |member| *gossiped(member).unwrap_or(&member.zone) == zone)
             .or_else(|| checks::risk_of_edits(&self.parts.local))
+            .or_else(|| checks::risk_of_doubts(&self.parts.local))
     }
 
     fn resident_bytes(&self) -> Option<u64> {

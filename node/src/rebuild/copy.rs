@@ -112,6 +112,7 @@ impl Shared {
 impl Copying<'_> {
     async fn take_from(&mut self, source: &Source) -> Option<()> {
         let (local, vnode, mut base) = (&self.rebuild.replicas.local, self.done.vnode, self.done.base);
+        self.rebuild.replicas.forward_all_doubts(&source.node, vnode).await?;
         let confirmed = local.store.watermarks(vnode).confirmed;
         match base {
             Base::Nothing => base = self.take_all(source).await?,

@@ -19,7 +19,7 @@ use crate::{
 };
 use futures::future::{join_all, join3};
 use shoal_membership::ClusterView;
-use shoal_peer::message::{GetDoubts, NoteResume, PeerError};
+use shoal_peer::message::{NoteResume, PeerError};
 use shoal_proto::types::{NodeId, RebuildStates, Tag, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -163,10 +163,11 @@ impl Rebuild {
         }
         let call = NoteResume { node: view.me().clone(), previous, start };
         let told = join_all(Vec::from_iter(nodes.iter().map(|node| peers.ask(node, call.clone(), ANSWER))));
-        let call = GetDoubts { owner: view.me().clone() };
-        let asked = join_all(Vec::from_iter(nodes.iter().map(|node| peers.ask(node, call.clone(), ANSWER))));
-        let (replies, doubts, mut answers) = join3(told, asked, self.ask_about(view, &vnodes)).await;
-        doubts.into_iter().flatten().flatten().for_each(|doubt| self.replicas.local.keep_doubt(doubt));
+        let doubts = nodes
+            .iter()
+            .map(|node| self.replicas.forward_doubts(node, view.me(), Vnode(0)..=Vnode(u16::MAX)));
+        let (replies, _, mut answers) =
+            join3(told, join_all(Vec::from_iter(doubts)), self.ask_about(view, &vnodes)).await;
         self.resumed.is_spent |= replies.contains(&Ok(true));
         let replies = BTreeMap::from_iter(nodes.into_iter().zip(replies));
         answers.retain(|node, _| replies.get(node).is_some_and(|reply| *reply != Err(PeerError::NoReply)));

@@ -169,19 +169,25 @@ impl LocalReplica {
                     .map(|(hash, version)| self.store.would_have_evicted(call.vnode, *hash, version))
                     .collect(),
             ),
-            Request::LacksEvicted(_) if crate::mutant::active("list_by_volatile_flag") => {
-                Reply::LacksEvicted(self.store.stats().evictions > 0)
-            }
             Request::NoteQuorum(_) => Reply::NoteQuorum(()),
             Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),
             Request::LacksDeclined(call) => {
                 Reply::LacksDeclined(call.vnodes.iter().any(|vnode| self.vnodes.declined.contains(*vnode)))
             }
             Request::KeepDoubt(call) => {
-                self.keep_doubt(call.doubt.clone());
+                self.keep_doubts(&call.doubt.owner, call.doubt.clone().into());
                 Reply::KeepDoubt(())
             }
-            Request::GetDoubts(call) => Reply::GetDoubts(self.vnodes.doubts.of(&call.owner)),
+            Request::GetDoubts(call) => Reply::GetDoubts(self.vnodes.doubts.of(&call.owner).patterns),
+            Request::KeepDoubtPage(call) => {
+                Reply::KeepDoubtPage(self.keep_doubts(&call.owner, call.page.clone()))
+            }
+            Request::GetDoubtPage(call) => Reply::GetDoubtPage(self.vnodes.doubts.page(
+                &call.owner,
+                call.from,
+                call.last,
+                crate::limits::DOUBT_PAGE_KEYS,
+            )),
             Request::Vouch(call) => Reply::Vouch(
                 call.values.iter().map(|(key, revision)| self.vouches_for(*key, *revision)).collect(),
             ),

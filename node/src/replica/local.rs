@@ -409,6 +409,14 @@ impl LocalReplica {
     ) -> Result<WriteAnswer, Refusal> {
         let (view, vnode) = self.admit(key, stamp)?;
         self.acceptor().note_newer_copy(vnode, key, &entry.rank());
+        // A read repair does not say which owner had the value, so this one evicts it at once if it is in doubt on any.
+        if cause == Cause::Repair
+            && entry.rank().ballot().is_none()
+            && self.doubts_value(|_| true, (vnode, key), &entry.rank())
+        {
+            self.store.copy_eviction_record(vnode, self.hash(&view, key), entry.rank(), cause, self.now());
+            return self.after_put(&view, vnode, key, &entry.rank()).map(|()| WriteAnswer::default());
+        }
         self.write(&view, vnode, key, entry, cause, self.now())
     }
 

@@ -11,7 +11,7 @@
 //! - **Rounds of Paxos** decide atomic operations: `paxos`.
 //! - **Anti-entropy and rebuilds** make owners equal: `repair`.
 //!
-//! `flush` and `listing` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
+//! `flush`, `listing` and `pages` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
 //! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
 //! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
 //! `owners` says which owners keep a key in a full cache, and which are asked first.
@@ -36,6 +36,7 @@ mod misses;
 mod outcomes;
 pub(crate) mod owners;
 pub(crate) mod pacing;
+mod pages;
 mod paxos;
 mod peers;
 mod plain_writes;
@@ -55,7 +56,6 @@ mod vnodes;
 
 pub(crate) use crate::store::{Found, Role};
 pub(crate) use batch::{OnFlash, Wanted};
-pub(crate) use doubts::pattern_of;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;

@@ -19,6 +19,7 @@ use shoal_peer::{
 };
 use shoal_proto::types::{NodeId, Tag, Trust, Vnode, WriterId};
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use tokio::time::Instant;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,7 +27,7 @@ impl Replicas {
     /// Refetches a page of `keys` from `source`. Returns how many of them that settles, and its bytes; `None` without an answer.
     pub(super) async fn refetch(&self, source: &NodeId, keys: &[HashedKey]) -> Option<(usize, usize)> {
         let (local, keys) = (&self.local, &keys[..keys.len().min(limits::REFETCH_KEYS)]);
-        let (view, doubts) = (local.cluster.view(), local.vnodes.doubts.record(source));
+        let (view, began) = (local.cluster.view(), Instant::now());
         let awaited = Vec::from_iter(keys.iter().enumerate().filter_map(|(place, &(vnode, hash))| {
             let refetch = local
                 .takes_part_in_refetch(&view, vnode)
@@ -50,7 +51,10 @@ impl Replicas {
                     .ok()?;
             }
             bytes += copy.key.as_bytes().len() + copy.entry.value_size();
-            let is_in_doubt = doubts.covers(refetch.vnode, copy.key.as_bytes(), &copy.entry.rank());
+            // A doubt that was delivered while a slow copy travelled may be forgotten by now.
+            let is_in_doubt =
+                local.doubts_value(|it| it == source, (refetch.vnode, &copy.key), &copy.entry.rank())
+                    || local.vnodes.doubts.has_forgotten_since(began);
             if !is_in_doubt || mutant::active("refetch_without_doubt") {
                 local.store_refetched(refetch, *fence, &copy);
             }
@@ -137,24 +141,24 @@ mod tests {
         let holds = || target.local.store.peek(vnode, &key, NOW).is_some();
         let doubt = doubt_about(&target.local, source, "page:*");
 
-        target.local.keep_doubt(doubt.clone());
-        assert!(target.refetch(source, &keys).await.is_some() && !holds());
-        target.local.end_doubt(&doubt);
+        let (local, doubts) = (&target.local, &target.local.vnodes.doubts);
+        let forget = || doubts.delivered().iter().for_each(|(owner, at)| doubts.forget_delivered(owner, *at));
 
-        for is_delivered in [false, true] {
+        // The doubt is raised while the value travels. It may be delivered too, and even forgotten.
+        for steps in 0..3 {
             let mut under_way = pin!(target.refetch(source, &keys));
             assert!(poll!(&mut under_way).is_pending());
-            target.local.keep_doubt(doubt.clone());
-            if is_delivered {
-                target.local.end_doubt(&doubt);
-            }
+            local.keep_doubts(source, doubt.clone());
+            (steps > 0).then(|| local.end_doubts(source, &doubt));
+            (steps > 1).then(forget);
             assert!(under_way.await.is_some() && !holds());
-            target.local.end_doubt(&doubt);
+            local.end_doubts(source, &doubt);
+            forget();
         }
 
         // Doubts about other keys or another owner cost no second copy.
-        target.local.keep_doubt(doubt_about(&target.local, source, "user:*"));
-        target.local.keep_doubt(doubt_about(&target.local, nodes[2].id(), "*"));
+        local.keep_doubts(source, doubt_about(local, source, "user:*"));
+        local.keep_doubts(nodes[2].id(), doubt_about(local, nodes[2].id(), "*"));
         assert!(target.refetch(source, &keys).await.is_some() && holds());
     }
 }

@@ -15,11 +15,11 @@ use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket, Spawn,
     batch::{AnswersMut, Ops, Phase},
-    message::{self, KeepPop, Reply, Served},
+    message::{self, Grant, KeepPop, Reply, Served},
 };
 use shoal_proto::{
     types::{
-        Accept, Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal,
+        Accept, Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Prepare, Program, Refusal,
         ReplicaAnswer, ReplicaOp, UnixMillis,
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
@@ -260,6 +260,13 @@ impl Parts {
         Ok(self.shortened(&asked, answer))
     }
 
+    /// Whether the leader `peer` would build on a value that is in doubt there. Its next round finds that evicted, once it has the doubt.
+    fn builds_on_doubt(&self, peer: &NodeId, Prepare { vnode, keys, .. }: &Prepare) -> bool {
+        keys.iter().any(|(key, held)| {
+            held.is_some_and(|held| self.local.doubts_value(|owner| owner == peer, (*vnode, key), &held))
+        })
+    }
+
     fn edited(&self, edits: &Accept) {
         self.bus.iter().for_each(|bus| bus.edited(edits));
     }
@@ -287,6 +294,9 @@ impl Handler for Parts {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
+            (ReplicaOp::Prepare(prepare), _) if self.builds_on_doubt(received.peer, &prepare) => {
+                refuse(Refusal::Starting)
+            }
             (ReplicaOp::Perform(program, number), Some(leader)) => {
                 let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
                 let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
@@ -325,7 +335,8 @@ impl Handler for Parts {
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
             AnnounceStop, CloseUndoLog, ConfirmWrites, ConfirmWritesSince, Dial, GetEntries, GetPauses,
-            GetStartId, HandOverPopular, KeepPop, ListChanges, OpenUndoLog, ReadUndoLog, Refetch, ReportHits,
+            GetStartId, HandOverPopular, KeepPop, Lead, ListChanges, ListKeys, OpenUndoLog, ReadUndoLog,
+            Refetch, ReportHits, SeesAbsent,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
@@ -350,6 +361,21 @@ impl Handler for Parts {
             }
             (GetPauses(_), _) => Some(Reply::GetPauses(self.peers.cores.pauses.recent())),
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
+            (SeesAbsent(call), _) => {
+                let peers = self.peers.clone();
+                return Served::Later(
+                    async move { Reply::SeesAbsent(peers.finds_absent(&call.owner).await) }.boxed(),
+                );
+            }
+            (ListKeys(call), _) => {
+                let replicas = self.replicas();
+                let page = async move { Reply::ListKeys(replicas.serve_listing(call).await) };
+                return Served::Later(self.peers.cores.watch("page", page).boxed());
+            }
+            // With a lease it would edit its values in doubt, and no owner could refuse.
+            (Lead(call), _) if self.local.vnodes.doubts.concern(|owner| owner == peer) => {
+                Some(Reply::Lead(vec![Grant::Withheld; call.claims.len()]))
+            }
             (GetEntries(call), _) => {
                 let (cores, core) = (self.peers.cores.clone(), call.walk.vnode.0.into());
                 let page = walks::get_entries(self.local.clone(), peer.clone(), call.walk);
@@ -383,9 +409,11 @@ impl Handler for Parts {
         })
     }
 
-    fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
+    fn answer_batch(&self, peer: &NodeId, ops: &Ops, answers: &mut AnswersMut) {
         let me = self.me.as_str();
         let takes = |phase| match phase {
+            // It comes again as a request of its own, whose keys are checked against the doubts.
+            Phase::Prepare if self.local.vnodes.doubts.concern(|owner| owner == peer) => false,
             Phase::Prepare => !buggify("prepare lost", me),
             Phase::Accept => !buggify("accept lost", me),
             Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),

@@ -38,7 +38,7 @@ use shoal_membership::{
     HybridClock,
     env::{Clock, SnapshotFile},
 };
-use shoal_peer::{batch, message::Doubt};
+use shoal_peer::{batch, message::DoubtPage};
 use shoal_proto::{
     convert::DecodeError,
     types::{
@@ -128,7 +128,7 @@ pub(crate) struct Resumed {
     vnodes: Vec<(Vnode, RebuildState)>,
     transactions: BTreeMap<Vnode, Promise>,
     declined: Vec<Vnode>,
-    pub(crate) doubts: Vec<Doubt>,
+    pub(crate) doubts: Vec<(shoal_proto::types::NodeId, DoubtPage)>,
     /// How many entries there were.
     pub(crate) entries: u64,
     /// How many of them the policy has evicted.

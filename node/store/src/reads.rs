@@ -53,7 +53,7 @@ impl Store {
     pub fn try_look(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Result<Found, Stub> {
         let place = self.place(vnode, key);
         let mut shard = self.lock_shard(place.hash);
-        let found = shard.find(place, now);
+        let found = shard.find_shown(place, now);
         shard.found(place, found)
     }
 

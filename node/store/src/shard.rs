@@ -610,9 +610,16 @@ impl Shard {
         })
     }
 
-    /// The key's entry, which is no value that has expired or is in doubt.
+    /// The key's entry for a write, which must not build on a value that reads do not find.
+    #[inline]
     pub(super) fn find(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
-        self.evict_in_doubt(place.vnode, place.hash);
+        if self.hidden(place.vnode, place.hash).is_some() {
+            self.evict_in_doubt(place.vnode, place.hash);
+        }
+        self.find_unexpired(place, now)
+    }
+
+    fn find_unexpired(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
         let at = self.entries.find(place.vnode, place.hash, place.key)?;
         let due = record::due(self.entries.head(at)).filter(|_| !fault::active("resurrect_expired"));
         if due.is_none_or(|due| due > now) {

@@ -20,6 +20,8 @@ pub mod atomic;
 mod bounded;
 #[cfg(test)]
 mod cut_off;
+#[cfg(test)]
+mod doubts;
 pub mod handover;
 #[cfg(test)]
 mod leader_lease;

@@ -9,17 +9,18 @@ use super::{
 };
 use crate::{
     message::{
-        Absent, Capacity, Changes, Claim, Doubt, Entries, Grant, KeyPattern, LastUse, OldValue, Period,
-        PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms, TagRange, Trouble, Troubles,
-        Vitals, Walk,
+        Absent, Capacity, Changes, Claim, Doubt, DoubtPage, Entries, Gaps, Grant, KeyPattern, LastUse,
+        Listing, OldValue, Period, PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms,
+        TagRange, Trouble, Troubles, Vitals, Walk,
     },
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
 use shoal_proto::types::{
-    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, Listed, NamedKey, NodeId, OperationNumber,
-    Output, Patch, Prepare, Program, Receipt, Splice, Tag, TierStats, UnixMillis, Value, Version, Vnode,
+    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, KeyListing, KeysPage, Keyspace, Listed,
+    NamedKey, NodeId, OperationNumber, Output, Patch, Prepare, Program, PullCursor, Receipt, Splice, Tag,
+    TierStats, UnixMillis, Value, ValueType, Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::{sync::Arc, time::Duration};
@@ -191,6 +192,11 @@ structs! {
     Entries { entries, uses, next, is_whole }
     Changes { listed, next }
     Doubt { owner, keys, vnodes }
+    DoubtPage { patterns, missed }
+    KeyListing { vnodes, slot, keyspace, value_type, after, limit, source_generation }
+    KeysPage { keys, next }
+    PullCursor { vnode, hash }
+    Gaps { evicted, declined }
     KeyPattern { keyspace, glob }
     TagRange { above, through }
     PopularKey { key, hits }
@@ -216,6 +222,8 @@ structs! {
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));
 packed!(for (), |_it, _bytes| {}, |_source| Some(()));
 packed!(for Vnode, |it, bytes| it.0.pack(bytes), |source| source.next().map(Self));
+packed!(for Keyspace, |it, bytes| bytes.push(it.index() as u8), |source| Self::new(source.unread.byte()?));
+packed!(for ValueType, |it, bytes| bytes.push(*it as u8), |source| Self::from_number(source.unread.byte()?.into()));
 packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.tag()?);
 packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
 packed!(for Duration, |it, bytes| (it.as_millis() as u64).pack(bytes), |source| source.next().map(Self::from_millis));
@@ -254,6 +262,28 @@ impl<T: Packed> Packed for Option<T> {
     #[inline]
     fn unpack(source: &mut Source<'_>) -> Option<Self> {
         if source.next()? { source.next().map(Some) } else { Some(None) }
+    }
+}
+
+impl Packed for Listing {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        match self {
+            Self::Unanswered => bytes.push(0),
+            Self::Untrusted(last) => (1_u8, *last).pack(bytes),
+            Self::Page(page, gaps) => {
+                (2_u8, *gaps).pack(bytes);
+                page.pack(bytes);
+            }
+        }
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        match source.unread.byte()? {
+            0 => Some(Self::Unanswered),
+            1 => source.next().map(Self::Untrusted),
+            2 => source.next().map(|(gaps, page)| Self::Page(page, gaps)),
+            _ => None,
+        }
     }
 }
 

@@ -1,15 +1,17 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
 use super::{
-    Absent, Call, Capacity, Changes, Claim, Doubt, Entries, Grant, HashedKey, LastUse, OldValue, Period,
-    PopularKey, Progress, Refetched, Standing, Symptoms, Troubles, Vitals, Walk,
+    Absent, Call, Capacity, Changes, Claim, Doubt, DoubtPage, Entries, Grant, HashedKey, LastUse, Listing,
+    OldValue, Period, PopularKey, Progress, Refetched, Standing, Symptoms, Troubles, Vitals, Walk,
 };
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Version, Vnode};
+use shoal_proto::types::{
+    Key, KeyListing, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Version, Vnode,
+};
 use std::{sync::Arc, time::Duration};
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -223,6 +225,15 @@ calls! {
     97 GetTroubles -> Troubles;
     /// Whether the node may lack keys of these vnodes that it has had no room for, and that a quorum holds.
     98 LacksDeclined { vnodes: Vec<Vnode> } -> bool;
+
+    /// A page of the keys of `owner`. If that is another node, this one asks it.
+    130 ListKeys { owner: NodeId, listing: KeyListing, timeout: Duration } -> Listing;
+    /// Whether the node has tried to reach `owner`, and has failed.
+    131 SeesAbsent { owner: NodeId } -> bool;
+    /// As `KeepDoubt`. The reply is false if the node has no room for them.
+    132 KeepDoubtPage { owner: NodeId, page: DoubtPage } -> bool;
+    /// The first doubts that the node has not delivered to `owner`, or not resolved, `from` a key on and through the `last` vnode.
+    133 GetDoubtPage { owner: NodeId, from: HashedKey, last: Vnode } -> DoubtPage;
 }
 
 /// What clients subscribe to.

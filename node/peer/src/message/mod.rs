@@ -8,13 +8,15 @@
 mod calls;
 mod claims;
 mod doubts;
+mod listing;
 mod popular;
 mod replies;
 mod walks;
 
 pub use calls::*;
 pub use claims::{Claim, Grant};
-pub use doubts::{Doubt, KeyPattern, TagRange};
+pub use doubts::{Doubt, DoubtPage, KeyPattern, MissedKey, TagRange};
+pub use listing::{Gaps, Listing};
 pub use popular::{HashedKey, PopularKey, Refetched};
 pub use replies::{
     Absent, Capacity, LastUse, OldValue, Period, Progress, RefusedCommands, Standing, Symptoms, Trouble,

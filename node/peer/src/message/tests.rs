@@ -5,7 +5,8 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_proto::types::{
-    Entry, Key, Listed, NamedKey, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Vnode,
+    Entry, Key, KeyListing, KeysPage, Keyspace, Listed, NamedKey, NodeId, OperationNumber, Program,
+    PullCursor, Tag, TierStats, UnixMillis, ValueType, Vnode,
 };
 use std::time::Duration;
 
@@ -31,6 +32,21 @@ fn samples() -> Vec<(Request, Reply)> {
         keys: Some(KeyPattern { keyspace: 1, glob: "page:*".into() }),
         vnodes: vec![(Vnode(2), TagRange { above: None, through: Tag::FIRST })],
     };
+    let (owner, missed) = (|| doubt.owner.clone(), vec![((Vnode(1), 2), Tag::FIRST)]);
+    let page = DoubtPage { patterns: vec![doubt.clone()], missed };
+    let next = Some(PullCursor { vnode: Vnode(1), hash: 2 });
+    let listing = KeyListing {
+        vnodes: vec![Vnode(1)],
+        slot: Some(3),
+        keyspace: Keyspace::new(4).unwrap(),
+        value_type: Some(ValueType::List),
+        after: next,
+        limit: 5,
+        source_generation: 6,
+    };
+    let list =
+        || ListKeys { owner: owner(), listing: listing.clone(), timeout: Duration::from_secs(1) }.into();
+    let keys = KeysPage { keys: vec![Key::new("k").unwrap()], next };
     let mut tiers = TierStats::default();
     tiers.flash_hits = 7;
     let topics = |kind| ListTopics { kind, pattern: "*".into() }.into();
@@ -120,7 +136,16 @@ fn samples() -> Vec<(Request, Reply)> {
         (LacksEvicted.into(), Reply::LacksEvicted(true)),
         (LacksDeclined { vnodes: vec![Vnode(3)] }.into(), Reply::LacksDeclined(true)),
         (KeepDoubt { doubt: doubt.clone() }.into(), Reply::KeepDoubt(())),
-        (GetDoubts { owner: doubt.owner.clone() }.into(), Reply::GetDoubts(vec![doubt])),
+        (GetDoubts { owner: doubt.owner.clone() }.into(), Reply::GetDoubts(vec![doubt.clone()])),
+        (KeepDoubtPage { owner: owner(), page: page.clone() }.into(), Reply::KeepDoubtPage(true)),
+        (
+            GetDoubtPage { owner: owner(), from: (Vnode(1), 2), last: Vnode(3) }.into(),
+            Reply::GetDoubtPage(page),
+        ),
+        (SeesAbsent { owner: owner() }.into(), Reply::SeesAbsent(true)),
+        (list(), Reply::ListKeys(Listing::Page(keys, Gaps { evicted: true, declined: false }))),
+        (list(), Reply::ListKeys(Listing::Untrusted(Vnode(7)))),
+        (list(), Reply::ListKeys(Listing::Unanswered)),
         (Vouch { values: vec![((Vnode(1), 2), Tag::FIRST)] }.into(), Reply::Vouch(vec![false])),
         (AnnounceEviction.into(), Reply::AnnounceEviction(())),
         (

@@ -277,6 +277,14 @@ impl Driver {
         if let Ok(RoundAnswer::Refused(refusal)) = &outcome {
             self.learn(&flight.envelope.view, flight.round.terms.vnode, refusal);
         }
+        let (view, keys) = (&flight.envelope.view, (flight.round.terms.vnode, flight.round.prepared_keys()));
+        // The round goes on as if that owner were still away.
+        let outcome = match outcome {
+            Ok(RoundAnswer::Promise(promise)) if self.leader.is_in_doubt(view, keys, owner, &promise) => {
+                Ok(RoundAnswer::Refused(Refusal::Starting))
+            }
+            outcome => outcome,
+        };
         flight.round.hear(owner, outcome, now);
     }
 

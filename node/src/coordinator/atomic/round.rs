@@ -170,6 +170,11 @@ impl Round {
         Self { terms, repeats, stage, phase, decided, has_edited: false, kind, cleared: None }
     }
 
+    /// The keys of which it awaits promises.
+    pub(super) fn prepared_keys(&self) -> &[shoal_proto::types::Key] {
+        if let Stage::Prepare(_, evidence) = &self.stage { &evidence.keys } else { &[] }
+    }
+
     pub(super) fn is_guess(&self) -> bool {
         self.kind == Kind::Guess
     }

@@ -7,25 +7,60 @@
 //! **Rejected:** giving the edit a larger tag. If it stayed undecided on one owner, it would outrank the decided edits that follow.
 
 use super::{evidence::Evidence, leader::Leader};
+use crate::limits;
 use shoal_membership::ClusterView;
-use shoal_peer::message::{Doubt, TagRange};
-use shoal_proto::types::Vnode;
+use shoal_peer::{
+    message::{Doubt, DoubtPage, KeepDoubtPage, TagRange},
+    round::Promise,
+};
+use shoal_proto::types::{Key, KeyCopy, Vnode};
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Leader {
     pub(super) fn doubt_unheard_owners(&self, view: &ClusterView, vnode: Vnode, evidence: &Evidence) {
-        if evidence.unheard().next().is_none()
-            || !(0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place))
-        {
+        let missing = (0..).zip(&evidence.keys).filter(|(place, _)| evidence.may_be_elsewhere(*place));
+        if evidence.unheard().next().is_none() || missing.clone().next().is_none() {
             return;
         }
         let (local, above) = (&self.replicas.local, evidence.ballot.floor);
         local.vnodes.doubts.unheard_rounds.fetch_add(1, Relaxed);
-        if let Some(through) = local.store.newest_dropped(vnode).filter(|dropped| Some(*dropped) > above) {
-            for owner in evidence.unheard() {
+        let Some(through) = local.store.newest_dropped(vnode).filter(|dropped| Some(*dropped) > above) else {
+            return;
+        };
+        let missed = missing.map(|(_, key)| ((vnode, local.hash(view, key)), through)).collect();
+        let page = DoubtPage { missed, ..DoubtPage::default() };
+        for owner in evidence.unheard().map(|owner| &view.member(owner).node_id) {
+            if !local.keep_doubts(owner, page.clone()) {
+                // The alternative is to refuse every edit of a missing key until the owner is back, although a quorum answers.
                 let vnodes = vec![(vnode, TagRange { above, through })];
-                local.keep_doubt(Doubt { owner: view.member(owner).node_id.clone(), keys: None, vnodes });
+                local.keep_doubts(owner, Doubt { owner: owner.clone(), keys: None, vnodes }.into());
+            }
+            // The doubt has to outlive this leader, as its edit does. The call leaves before that edit.
+            for (other, _) in evidence.promises.iter().filter(|(it, _)| Some(*it) != view.my_index()) {
+                let call = KeepDoubtPage { owner: owner.clone(), page: page.clone() };
+                drop(self.replicas.peers.ask(&view.member(*other).node_id, call, limits::ROUND_ANSWER));
             }
         }
+    }
+
+    /// Whether `owner` has made its promise about these `keys` before it got a doubt about one of its values.
+    pub(super) fn is_in_doubt(
+        &self,
+        view: &ClusterView,
+        (vnode, keys): (Vnode, &[Key]),
+        owner: u16,
+        promise: &Promise,
+    ) -> bool {
+        let is_doubted = |key, copy: &KeyCopy| {
+            !copy.is_evicted
+                && self.replicas.local.doubts_value(
+                    |it| *it == view.member(owner).node_id,
+                    (vnode, key),
+                    &copy.version,
+                )
+        };
+        keys.iter()
+            .zip(&promise.copies)
+            .any(|(key, copy)| copy.as_ref().is_some_and(|copy| is_doubted(key, copy)))
     }
 }

@@ -3,8 +3,8 @@
 //! One owner is enough, unless it has evicted keys or has had no room for some. Then all are asked.
 //!
 //! After evictions, any owner may be alone with a key. The keys of one that is not heard are missing from the page, and a client that
-//! deletes what it is shown would see them come back. So that owner gets a [doubt](crate::doubts). A key that an owner has declined
-//! needs none, because a quorum holds it.
+//! deletes what it is shown would see them come back. So this node asks through an owner that reaches it. Only if all
+//! that were heard see it absent does it get a [doubt](crate::doubts). A key that an owner has declined needs none, because a quorum holds it.
 
 use super::Scanner;
 use crate::{
@@ -13,21 +13,17 @@ use crate::{
         Slots,
         cursor::{Cursor, Within, starts},
     },
-    replica::{
-        Done, ReplicaRequest,
-        owners::{Prospect, is_near, rank},
-    },
+    replica::owners::{Prospect, is_near, rank},
     request::CoordinatorError,
 };
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use shoal_membership::ClusterView;
-use shoal_peer::message::{Doubt, KeepDoubt, KeyPattern, LacksDeclined, LacksEvicted, PeerError, TagRange};
+use shoal_peer::message::{Doubt, Gaps, KeyPattern, Listing, TagRange};
 use shoal_proto::types::{
-    Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, ValueType, Vnode,
-    WriterId,
+    Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ValueType, Vnode, WriterId,
 };
 use std::sync::Arc;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::time::Instant;
 
 /// Which keys owners are asked for.
 #[derive(Clone, Copy)]
@@ -46,24 +42,59 @@ pub(super) struct Listed<'a> {
 pub(super) struct Page {
     pub(super) keys: Vec<Key>,
     end: (Vnode, u64),
-    /// All owners that have added their keys have evicted some.
-    lacks_evicted: bool,
-    /// All of them have had no room for some.
-    lacks_declined: bool,
+    /// Those that all owners have which have added their keys.
+    gaps: Gaps,
+}
+
+/// Why an owner has added no keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unlisted {
+    /// It does not trust its memory through this vnode.
+    Untrusted(Vnode),
+    Unanswered,
+}
+
+/// A page in the making, and what has come of the owners of its first vnode.
+struct Hearing {
+    page: Page,
+    heard: Vec<u16>,
+    untrusted: Vec<u16>,
 }
 
 impl Page {
     /// Whether an owner that has not added its keys may hold further ones.
     pub(super) fn may_lack_keys(&self) -> bool {
-        self.lacks_evicted || self.lacks_declined
+        self.gaps != Gaps::default()
     }
 
     /// Adds another owner's page that has the same beginning. The shorter one ends both.
     fn merge(&mut self, other: Self) {
         self.end = self.end.min(other.end);
         self.keys.extend(other.keys);
-        self.lacks_evicted &= other.lacks_evicted;
-        self.lacks_declined &= other.lacks_declined;
+        self.gaps.evicted &= other.gaps.evicted;
+        self.gaps.declined &= other.gaps.declined;
+    }
+}
+
+impl Hearing {
+    /// Returns whether `owner` has answered.
+    fn add(&mut self, owner: u16, listed: Result<Page, Unlisted>) -> bool {
+        match listed {
+            Ok(page) => {
+                self.page.merge(page);
+                self.heard.push(owner);
+            }
+            Err(Unlisted::Untrusted(last)) => {
+                self.page.end = self.page.end.min((last, u64::MAX));
+                self.untrusted.push(owner);
+            }
+            Err(Unlisted::Unanswered) => return false,
+        }
+        true
+    }
+
+    fn has_answered(&self, owner: &u16) -> bool {
+        self.heard.contains(owner) || self.untrusted.contains(owner)
     }
 }
 
@@ -78,43 +109,57 @@ impl Scanner {
     ) -> Result<(Page, Option<Cursor>), CoordinatorError> {
         let followed = position.and_then(|within| self.followed(view, vnode, within));
         let resumed = followed.map(|(owner, hash)| (owner, Some(PullCursor { vnode, hash })));
-        let (owners, level) = (self.candidates(view, vnode), listed.level);
+        let (owners, level, all) = (self.candidates(view, vnode), listed.level, view.owners(vnode).len());
         // Half of what is left, so that another can be asked if this one does not answer.
         let half = || listed.deadline - listed.deadline.saturating_duration_since(Instant::now()) / 2;
         // Going without an owner costs it keys, so a client's short timeout must not bring that about.
         let patient_until = Instant::now() + self.config.request_timeout();
         for (owner, after) in resumed.into_iter().chain(owners.iter().map(|owner| (*owner, None))) {
-            let list = |owner, until| self.list(view, owner, listed, (vnode, after), until);
-            let Some(mut page) = list(owner, half()).await else { continue };
-            let (mut others, mut heard) = (owners.iter().copied().filter(|it| *it != owner), vec![owner]);
-            while heard.len() < level.required(view.owners(vnode).len()) {
-                let other = others.next().ok_or_else(|| too_few(view, vnode, level, heard.len()))?;
-                if let Some(more) = list(other, half()).await {
-                    page.merge(more);
-                    heard.push(other);
-                }
+            let list = |route, until| self.list(view, route, listed, (vnode, after), until);
+            let Ok(page) = list((owner, owner), half()).await else { continue };
+            let mut others = owners.iter().copied().filter(|it| *it != owner);
+            let mut hearing = Hearing { page, heard: vec![owner], untrusted: Vec::new() };
+            while hearing.heard.len() < level.required(all) {
+                let other = others.next().ok_or_else(|| too_few(view, vnode, level, hearing.heard.len()))?;
+                hearing.add(other, list((other, other), half()).await);
             }
-            if page.may_lack_keys() {
-                let is_needed = |it: &u16| !heard.contains(it) && self.replicas.lives(view, *it);
+            if hearing.page.may_lack_keys() {
+                let is_needed = |it: &u16| !hearing.has_answered(it) && self.replicas.lives(view, *it);
                 let rest = Vec::from_iter(owners.iter().copied().filter(is_needed));
-                let pages = join_all(Vec::from_iter(rest.iter().map(|it| list(*it, patient_until)))).await;
-                for (other, more) in rest.into_iter().zip(pages) {
-                    let Some(more) = more else { continue };
-                    page.merge(more);
-                    heard.push(other);
-                }
-                let all = view.owners(vnode).len();
-                page.lacks_evicted &= heard.len() < all;
-                page.lacks_declined &= heard.len() < Consistency::Quorum.required(all);
+                let pages =
+                    join_all(Vec::from_iter(rest.iter().map(|it| list((*it, *it), patient_until)))).await;
+                rest.into_iter().zip(pages).for_each(|(other, page)| _ = hearing.add(other, page));
             }
-            let needs_trim = heard.len() > 1 || page.lacks_evicted;
-            if page.lacks_evicted && !mutant::active("list_without_doubt") {
-                self.go_on_without_others(view, listed, vnode, &heard, &mut page).await?;
+            // The owners that have answered this node itself are the witnesses of an absence, and keep its doubt.
+            let witnesses = hearing.heard.clone();
+            let unanswered = || too_few(view, vnode, Consistency::Quorum, witnesses.len());
+            let patiently = || Instant::now() + self.config.request_timeout();
+            let mut routes = Vec::from_iter(witnesses.iter().map(|it| (*it, *it)));
+            for other in view.owners(vnode) {
+                if hearing.page.gaps.evicted
+                    && listed.relied_on.is_some()
+                    && !hearing.has_answered(other)
+                    && let Some(asked) =
+                        self.replicas.who_reaches(view, &witnesses, *other).await.map_err(|_| unanswered())?
+                {
+                    hearing
+                        .add(*other, list((asked, *other), patiently()).await)
+                        .then_some(())
+                        .ok_or_else(unanswered)?;
+                    routes.extend(hearing.heard.contains(other).then_some((asked, *other)));
+                }
+            }
+            let Hearing { mut page, heard, untrusted } = hearing;
+            page.gaps.evicted &= heard.len() < all;
+            page.gaps.declined &= heard.len() < Consistency::Quorum.required(all);
+            let needs_trim = heard.len() > 1 || !untrusted.is_empty() || page.gaps.evicted;
+            if page.gaps.evicted && !mutant::active("list_without_doubt") {
+                self.go_on_without_others(view, listed, vnode, (&heard, &witnesses), &mut page).await?;
                 if listed.relied_on.is_some() {
                     // Until they had the doubts, they could copy values from the others. Those stay, so the client has to see them.
-                    let until = Instant::now() + self.config.request_timeout();
-                    let pages = join_all(Vec::from_iter(heard.iter().map(|it| list(*it, until)))).await;
-                    let Some(pages) = pages.into_iter().collect::<Option<Vec<_>>>() else { continue };
+                    let pages =
+                        join_all(Vec::from_iter(routes.iter().map(|it| list(*it, patiently())))).await;
+                    let Ok(pages) = pages.into_iter().collect::<Result<Vec<_>, _>>() else { continue };
                     pages.into_iter().for_each(|more| page.merge(more));
                 }
             }
@@ -130,13 +175,13 @@ impl Scanner {
         Err(too_few(view, vnode, level, 0))
     }
 
-    /// Leaves a doubt for each owner of `first` that was not `heard`, with all that were.
+    /// Leaves a doubt for each owner of `first` that was not `heard`, with all `keepers`.
     async fn go_on_without_others(
         &self,
         view: &ClusterView,
         listed: Listed<'_>,
         first: Vnode,
-        heard: &[u16],
+        (heard, keepers): (&[u16], &[u16]),
         page: &mut Page,
     ) -> Result<(), CoordinatorError> {
         let unheard = Vec::from_iter(view.owners(first).iter().copied().filter(|it| !heard.contains(it)));
@@ -153,7 +198,6 @@ impl Scanner {
             .is_trusted()
             .then(|| local.clock.tick_at(None, local.now_micros(), WriterId::client(0)));
         let tags = TagRange { above: None, through: now.flatten().ok_or(CoordinatorError::NotReady)? };
-        let mut calls = Vec::new();
         for owner in unheard {
             let listed = run_of(view, listed.slots, first, owner).into_iter().filter(|it| *it <= page.end.0);
             let doubt = Doubt {
@@ -161,13 +205,10 @@ impl Scanner {
                 keys: Some(keys.clone()),
                 vnodes: listed.map(|vnode| (vnode, tags)).collect(),
             };
-            for keeper in heard.iter().filter(|it| Some(**it) != view.my_index()) {
-                let (call, timeout) = (KeepDoubt { doubt: doubt.clone() }, self.config.request_timeout());
-                calls.push(self.replicas.peers.ask(&view.member(*keeper).node_id, call, timeout));
+            if !self.replicas.leave_doubts(view, keepers, owner, &doubt.into()).await {
+                return Err(too_few(view, first, Consistency::Quorum, 0));
             }
-            local.keep_doubt(doubt);
         }
-        join_all(calls).await;
         Ok(())
     }
 
@@ -179,19 +220,17 @@ impl Scanner {
         keys.retain(|key| (view.vnode_of(key.as_bytes()), self.replicas.local.hash(view, key)) <= end);
     }
 
-    /// One page of the vnodes that `owner` has from `first` on.
+    /// One page of the vnodes that `owner` has from `first` on. Another member is `asked` for it if this node does not reach `owner`.
     async fn list(
         &self,
         view: &Arc<ClusterView>,
-        owner: u16,
+        (asked, owner): (u16, u16),
         Listed { keyspace, value_type, slots, limit, .. }: Listed<'_>,
         (first, after): (Vnode, Option<PullCursor>),
         deadline: Instant,
-    ) -> Option<Page> {
+    ) -> Result<Page, Unlisted> {
         let (vnodes, member) = (run_of(view, slots, first, owner), view.member(owner));
         let (last, slot) = (vnodes.last().copied().unwrap_or(first), slots.single());
-        let left = || deadline.saturating_duration_since(Instant::now());
-        let declined = self.replicas.ask(&member.node_id, LacksDeclined { vnodes: vnodes.clone() }, left());
         let listing = KeyListing {
             vnodes,
             slot,
@@ -201,24 +240,14 @@ impl Scanner {
             limit,
             source_generation: member.generation,
         };
-        let (outcomes, mut heard) = mpsc::channel(1);
-        let done = Done::new(move |outcome| drop(outcomes.try_send(outcome)));
-        let request = ReplicaRequest { stamp: None, op: ReplicaOp::ListKeys(listing), deadline, done };
-        let listed = async {
-            // A page of this node's own is listed at once, and there may be many.
-            let submit = async { self.replicas.submit(view, owner, request) };
-            self.replicas.peers.cores.in_background(submit).await;
-            join(heard.recv(), self.replicas.ask(&member.node_id, LacksEvicted, left())).await
-        };
-        // The owner may fetch declined keys or evict others at any time, so one question precedes the page and one follows it.
-        let (declined, (answer, evicted)) = join(declined, listed).await;
-        let Ok(ReplicaAnswer::Keys(KeysPage { keys, next })) = answer? else { return None };
-        Some(Page {
-            keys,
-            end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)),
-            lacks_evicted: answer_or(evicted, self.replicas.local.cluster_may_evict())?,
-            lacks_declined: answer_or(declined, false)?,
-        })
+        let left = deadline.saturating_duration_since(Instant::now());
+        match self.replicas.list_keys(view, (asked, owner), listing, left).await {
+            Listing::Page(KeysPage { keys, next }, gaps) => {
+                Ok(Page { keys, end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)), gaps })
+            }
+            Listing::Untrusted(last) => Err(Unlisted::Untrusted(last.max(first))),
+            Listing::Unanswered => Err(Unlisted::Unanswered),
+        }
     }
 
     /// The owner whose order a cursor follows, and where in it, if it still keeps that order.
@@ -239,14 +268,6 @@ impl Scanner {
             (rank(view, *owner, prospect), Some(*owner) != view.my_index())
         });
         owners
-    }
-}
-
-/// An owner's answer, or `assumed` if its release does not know the question.
-fn answer_or(answer: Result<bool, PeerError>, assumed: bool) -> Option<bool> {
-    match answer {
-        Err(PeerError::UnknownCall) => Some(assumed),
-        answer => answer.ok(),
     }
 }
 
@@ -289,19 +310,17 @@ mod tests {
     use super::*;
     use crate::{
         assembly::testing::{NOW, TestNode},
-        operations::ScanRequest,
+        operations::KeyFilter,
         request::RequestOptions,
         test_support::put_value,
     };
     use futures::poll;
     use std::pin::pin;
 
-    /// The owner that is not heard may still reach another one, whose copy would vouch for the value.
-    #[tokio::test]
-    async fn a_listing_shows_a_value_that_an_owner_has_copied_before_it_got_the_doubt() {
+    /// Three owners, of which the first two have evicted values.
+    async fn after_evictions() -> Vec<TestNode> {
         let nodes = TestNode::cluster(3, 3).await;
-        let [own, other] = [0, 1].map(|it| &nodes[it].replicas().local);
-        for local in [own, other] {
+        for local in [0, 1].map(|it| &nodes[it].replicas().local) {
             put_value(local, "evicted");
             local.store.set_max_bytes(1);
             while !local.store.lacks_evicted_values() {
@@ -309,20 +328,41 @@ mod tests {
             }
             local.store.set_max_bytes(1 << 30);
         }
+        nodes
+    }
+
+    async fn list(node: &TestNode) -> Vec<Key> {
+        let scanner =
+            Scanner::new(node.replicas().local.cluster.clone(), node.replicas().clone(), node.live());
+        let options = RequestOptions::default();
+        scanner.keys_in(Keyspace::default(), &KeyFilter::All, &options).await.unwrap().keys
+    }
+
+    #[tokio::test]
+    async fn a_listing_asks_through_another_owner_and_leaves_no_doubt() {
+        let nodes = after_evictions().await;
+        let (key, _) = put_value(&nodes[2].replicas().local, "sole");
         nodes[0].unplug(nodes[2].id());
-        let scanner = Scanner::new(own.cluster.clone(), nodes[0].replicas().clone(), nodes[0].live());
-        let (step, options) =
-            (ScanRequest { count: 100, ..ScanRequest::default() }, RequestOptions::default());
-        let mut listing = pin!(scanner.scan_in(Keyspace::default(), &step, &options));
-        while own.vnodes.doubts.owners().is_empty() {
+        assert_eq!(list(&nodes[0]).await, [key]);
+        assert!(nodes.iter().all(|node| node.replicas().local.vnodes.doubts.pending_owners().is_empty()));
+    }
+
+    /// The owner that is absent may have reached another one just before, whose copy would vouch for the value.
+    #[tokio::test]
+    async fn a_listing_shows_a_value_that_an_owner_has_copied_before_it_got_the_doubt() {
+        let nodes = after_evictions().await;
+        let [own, other] = [0, 1].map(|it| &nodes[it].replicas().local);
+        nodes[..2].iter().for_each(|node| node.unplug(nodes[2].id()));
+        let mut listing = pin!(list(&nodes[0]));
+        while own.vnodes.doubts.pending_owners().is_empty() {
             tokio::task::yield_now().await;
             assert!(poll!(&mut listing).is_pending());
         }
         let is_doubted = |name: &String| {
             let vnode = own.cluster.view().vnode_of(name.as_bytes());
-            own.vnodes.doubts.of(nodes[2].id())[0].vnodes.iter().any(|it| Some(it.0) == vnode)
+            own.vnodes.doubts.of(nodes[2].id()).vnodes().into_iter().any(|it| Some(it) == vnode)
         };
         let (key, _) = put_value(other, &(0..).map(|n| format!("page:{n}")).find(is_doubted).unwrap());
-        assert_eq!(listing.await.unwrap().keys, [key]);
+        assert_eq!(listing.await, [key]);
     }
 }

@@ -4,7 +4,7 @@ use super::Peers;
 use crate::{limits, mutant, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
-use shoal_peer::message::Dial;
+use shoal_peer::message::{Dial, Ping};
 use shoal_proto::types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,6 +63,23 @@ impl Peers {
     /// Why the last call to a member has failed, if no stream has stood since.
     pub(crate) fn dial_error(&self, member: &NodeId) -> Option<String> {
         self.peers.read().get(member)?.links.all().find_map(|link| link.dial_error())
+    }
+
+    /// Whether this node has tried to reach `member`, and has failed. One that it has not dialled yet, or that is slow, is not absent.
+    pub(crate) async fn finds_absent(&self, member: &NodeId) -> bool {
+        let (patience, began) = (limits::SOLE_COPY_PATIENCE, Instant::now());
+        while let Some(left) = patience.checked_sub(began.elapsed()) {
+            let link = self.link_for(member, 0);
+            if link.dial_error().is_some() || link.silence(Instant::now()) >= patience {
+                break;
+            }
+            if link.clone().send_call(Ping, left).await.is_ok() {
+                return false;
+            }
+            link.call();
+            sleep(FIRST_PAUSE.min(left)).await;
+        }
+        true
     }
 
     /// Whether the machine of `member` has answered the last attempt, and nothing listens there.

@@ -165,7 +165,7 @@ mod tests {
             Served::Now(Some(Reply::Ping(())))
         }
 
-        fn answer_batch(&self, _: &Ops, _: &mut AnswersMut) {}
+        fn answer_batch(&self, _: &NodeId, _: &Ops, _: &mut AnswersMut) {}
     }
 
     #[tokio::test]

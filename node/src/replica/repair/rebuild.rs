@@ -52,6 +52,13 @@ impl RepairSource<'_> {
         source_generation: u64,
     ) -> Result<(), Refusal> {
         self.local.may_be_pulled(vnodes, source_generation)?;
+        // A page would have the values in doubt.
+        if vnodes
+            .iter()
+            .any(|vnode| self.vnodes.doubts.concern_vnode(*vnode, |it| it == self.cluster.glance().me()))
+        {
+            return Err(Refusal::Starting);
+        }
         self.cluster.observe_generation(node, generation);
         Ok(())
     }

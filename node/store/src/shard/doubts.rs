@@ -1,4 +1,4 @@
-//! Evicts the values that are [in doubt](crate::doubts).
+//! Hides and evicts the values that are [in doubt](crate::doubts).
 
 use super::*;
 
@@ -9,16 +9,25 @@ impl Shard {
         Some((self.entries.rank(at).revision(), self.is_in_doubt(vnode, at)))
     }
 
-    /// Evicts the value with this hash if it is in doubt. Every lookup begins with it.
-    #[inline]
+    /// Evicts the value with this hash if it is in doubt.
     pub(crate) fn evict_in_doubt(&mut self, vnode: Vnode, hash: u64) {
-        if self.agreement.doubts.has_any()
-            && let Some(at) = self.entries.find_by_hash(vnode, hash)
-            && self.is_in_doubt(vnode, at)
-        {
+        if let Some(at) = self.entries.find_by_hash(vnode, hash).filter(|at| self.is_in_doubt(vnode, *at)) {
             self.evicted_in_doubt += 1;
             self.evict(at, hash);
         }
+    }
+
+    /// The value with this hash, if requests must not find it while it is in doubt.
+    #[inline]
+    pub(super) fn hidden(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+        (self.agreement.doubts.has_any() && self.agreement.doubts.hide(vnode)).then_some(())?;
+        self.entries.find_by_hash(vnode, hash).filter(|at| self.is_in_doubt(vnode, *at))
+    }
+
+    /// What a read finds. A hidden value stays, because another owner may yet vouch for it.
+    #[inline]
+    pub(crate) fn find_shown(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
+        if self.hidden(place.vnode, place.hash).is_some() { None } else { self.find_unexpired(place, now) }
     }
 
     /// Whether `entry` may be a value that this owner had evicted and forgotten when it accepted the edit at `at`, which ranks below it.
@@ -34,9 +43,14 @@ impl Shard {
     }
 
     #[cold]
-    fn is_in_doubt(&self, vnode: Vnode, at: Loc) -> bool {
+    pub(super) fn is_in_doubt(&self, vnode: Vnode, at: Loc) -> bool {
         self.is_live(at)
             && self.entries.list(at) != SPARED
-            && self.agreement.doubts.cover(vnode, &self.entries.key(at), &self.entries.rank(at))
+            && self.agreement.doubts.cover(
+                vnode,
+                self.entries.hash(at),
+                &self.entries.key(at),
+                &self.entries.rank(at),
+            )
     }
 }

@@ -7,8 +7,9 @@ use shoal_membership::hooks::sometimes;
 impl Shard {
     /// The version that was evicted under a key that is not held.
     pub(super) fn eviction_record(&self, place: Place<'_>) -> Option<Version> {
-        let at = self.find_eviction_record(place.vnode, place.hash)?;
-        Some(self.entries.rank(at))
+        // A hidden value has to outrank older ones on other owners, as it will if it is evicted.
+        let at = self.find_eviction_record(place.vnode, place.hash);
+        at.or_else(|| self.hidden(place.vnode, place.hash)).map(|at| self.entries.rank(at))
     }
 
     pub(super) fn find_eviction_record(&self, vnode: Vnode, hash: u64) -> Option<Loc> {

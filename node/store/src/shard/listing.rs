@@ -57,10 +57,12 @@ impl Shard {
         })
     }
 
-    /// The entry whose key has this hash.
+    /// The entry whose key has this hash, for another owner. It gets no value in doubt.
     pub(crate) fn fetch(&mut self, vnode: Vnode, hash: u64, now: UnixMillis) -> Option<(Key, Held)> {
-        self.evict_in_doubt(vnode, hash);
         let at = self.entries.find_by_hash(vnode, hash)?;
+        if self.agreement.doubts.has_any() && self.is_in_doubt(vnode, at) {
+            return None;
+        }
         if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
             self.expire_value(at, now);
             return self.fetch(vnode, hash, now);

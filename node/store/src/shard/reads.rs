@@ -10,7 +10,7 @@ impl Shard {
         purpose: Purpose,
         now: UnixMillis,
     ) -> Result<Found, Stub> {
-        let at = self.find(place, now);
+        let at = self.find_shown(place, now);
         self.found(place, at).inspect(|_| self.count_read(place, at, purpose, now))
     }
 
@@ -50,7 +50,7 @@ impl Shard {
         now: UnixMillis,
         visit: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
-        let found = self.find(place, now).filter(|at| self.is_live(*at) && !self.is_stub(*at));
+        let found = self.find_shown(place, now).filter(|at| self.is_live(*at) && !self.is_stub(*at));
         let expanded = &OnceLock::new();
         let Some(at) = found.filter(|at| visit(&Seen { entries: &self.entries, at: *at, expanded })) else {
             return false;
@@ -68,7 +68,7 @@ impl Shard {
         now: UnixMillis,
         visit: impl FnOnce(Sight<'_>) -> bool,
     ) {
-        let (found, expanded) = (self.find(place, now), &OnceLock::new());
+        let (found, expanded) = (self.find_shown(place, now), &OnceLock::new());
         let sight = match found {
             Some(at) => match self.stub(at) {
                 Some(stub) => Sight::Stub(stub),
@@ -124,7 +124,7 @@ impl Shard {
 
     /// Counts reads of the key that others have served as use.
     pub(crate) fn used_elsewhere(&mut self, place: Place<'_>, times: u32, now: UnixMillis) {
-        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at)) {
+        if let Some(at) = self.find_shown(place, now).filter(|at| self.is_live(*at)) {
             self.note_shared_use(at, place.hash, times);
         }
     }

@@ -10,7 +10,7 @@ use shoal_proto::types::{Database, Vnode};
 use std::{collections::BTreeSet, net::TcpListener};
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
-async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
+pub(super) async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
     let cluster = start(cluster).await;
     fill_and_evict(&cluster, &[0, 1], commands, replies).await;
     cluster
@@ -40,14 +40,14 @@ async fn start_deaf_gateway(cluster: &mut TestCluster) -> TcpListener {
     deaf
 }
 
-async fn evict_all(cluster: &TestCluster, node: usize) {
+pub(super) async fn evict_all(cluster: &TestCluster, node: usize) {
     let store = &cluster.node(node).local().store;
     store.set_max_bytes(1);
     eventually("the owner has evicted all values", async || cluster.held(node).is_empty()).await;
     store.set_max_bytes(cluster.nodes[node].config.max_memory);
 }
 
-async fn scan(cluster: &TestCluster, node: usize, pattern: &str) -> BTreeSet<String> {
+pub(super) async fn scan(cluster: &TestCluster, node: usize, pattern: &str) -> BTreeSet<String> {
     let (client, mut cursor, mut keys) = (cluster.connect(node).await, 0_u64, BTreeSet::new());
     loop {
         let page: Vec<String>;
@@ -59,7 +59,7 @@ async fn scan(cluster: &TestCluster, node: usize, pattern: &str) -> BTreeSet<Str
     }
 }
 
-fn held(cluster: &TestCluster, node: usize, prefix: &str) -> usize {
+pub(super) fn held(cluster: &TestCluster, node: usize, prefix: &str) -> usize {
     cluster.held(node).keys().filter(|key| key.starts_with(prefix.as_bytes())).count()
 }
 
@@ -217,7 +217,7 @@ async fn two_owners_that_have_gone_on_without_each_other_keep_what_both_hold() {
     check_each(&cluster, (0, "ONE"), 2, "EXPIRE sole[#] 1", "0").await;
     assert_eq!(scan(&cluster, 0, "both*").await.len(), KEYS);
     // What the other half of a split would have left for this owner.
-    (0..8).for_each(|it| cluster.node(0).local().store.doubt(Vnode(it), Some(Box::new(|_, _| true))));
+    (0..8).for_each(|it| cluster.node(0).local().store.doubt(Vnode(it), Some(Box::new(|_, _, _| true))));
     cluster.start_node(1).await;
     let local = cluster.node(1).local();
     let is_in_doubt = |vnode| {

@@ -30,14 +30,11 @@ use crate::{
     },
     metrics::Operation,
     mutant,
-    replica::{item, pattern_of},
+    replica::item,
 };
 use shoal_commands::program::Call;
 use shoal_membership::hooks::sometimes;
-use shoal_peer::{
-    batch::{Change, Touch},
-    message::{Doubt, TagRange},
-};
+use shoal_peer::batch::{Change, Touch};
 use shoal_proto::types::{Consistency, Entry, Key, KeyEvent, Program, Tag, Value, WriteAnswer};
 use std::sync::Arc;
 
@@ -371,6 +368,14 @@ impl Driver<'_, '_> {
     /// Changes the expiry of what its read has `found`.
     fn change_expiry(&mut self, expire: Expire, found: Found) {
         let may_be_elsewhere = !found.is_live() && self.needs_round_for_miss(&found);
+        match may_be_elsewhere.then(|| self.halves(&found)).flatten() {
+            Some(halves) => self.miss_without(halves, expire, found),
+            None => self.decide_expiry(expire, found, may_be_elsewhere),
+        }
+    }
+
+    /// The same once it is known whether a missing key `may_be_elsewhere`.
+    pub(super) fn decide_expiry(&mut self, expire: Expire, found: Found, may_be_elsewhere: bool) {
         let mut touch = match expire.decide(&found, may_be_elsewhere, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
             Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),
@@ -410,29 +415,10 @@ impl Driver<'_, '_> {
                 && self.request.level.is_quorum(owners.len());
         }
         // An owner shows the eviction record of an edit as a tombstone, which hides the copies of the others.
-        let is_unsure = found.version.map_or(answered < owners.len(), |it| it.ballot().is_some());
-        if !is_unsure || 2 * answered > owners.len() {
-            return is_unsure;
-        }
-        // Half of the owners can run no round, but may go on as a listing does. The round of a minority fails.
-        let is_absent =
-            |it: &u16| !coordinator.replicas.lives(view, *it) || !coordinator.replicas.can_ask(view, *it);
-        let absent = Vec::from_iter(owners.iter().copied().filter(is_absent));
-        let is_half = 2 * answered == owners.len() && absent.len() == answered;
-        let Some(through) = is_half.then(|| self.new_stamp(&self.owned_key()).ok()).flatten() else {
-            return true;
-        };
-        for owner in absent {
-            coordinator.replicas.local.keep_doubt(Doubt {
-                owner: view.member(owner).node_id.clone(),
-                keys: Some(pattern_of(self.key())),
-                vnodes: vec![(vnode, TagRange { above: None, through })],
-            });
-        }
-        false
+        found.version.map_or(answered < owners.len(), |it| it.ballot().is_some())
     }
 
-    fn new_stamp(&self, key: &Key) -> Result<Tag, CoordinatorError> {
+    pub(super) fn new_stamp(&self, key: &Key) -> Result<Tag, CoordinatorError> {
         self.batch.coordinator.tag_at(self.view(), Some(key), None, self.batch.now)
     }
 

@@ -22,6 +22,7 @@ mod order;
 mod reads;
 mod replies;
 mod trace;
+mod unheard;
 mod writes;
 
 pub(in crate::coordinator) use edits::StoppingLeader;

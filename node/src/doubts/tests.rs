@@ -1,0 +1,89 @@
+//! No worker delivers doubts here, so each test stands in the moment after an owner's return.
+
+use crate::{
+    assembly::testing::{NOW, TestNode},
+    limits,
+    request::RequestOptions,
+    test_support::{doubt_about, put_value},
+};
+use shoal_peer::message::DoubtPage;
+use shoal_proto::types::{Consistency, Key, Output, Program, Tag, Vnode};
+use std::sync::Arc;
+
+/// Only `owner` holds the key, and the others keep a doubt about it.
+async fn returned_with_sole_copy(owner: usize) -> (Vec<TestNode>, Key, Vnode) {
+    let nodes = TestNode::cluster(3, 3).await;
+    let (key, vnode) = put_value(&nodes[owner].replicas().local, "page");
+    for keeper in (0..3).filter(|it| *it != owner).map(|it| &nodes[it].replicas().local) {
+        keeper.keep_doubts(nodes[owner].id(), doubt_about(keeper, nodes[owner].id(), "*"));
+    }
+    (nodes, key, vnode)
+}
+
+fn shows(node: &TestNode, vnode: Vnode, key: &Key) -> bool {
+    node.replicas().local.store.peek(vnode, key, NOW).is_some()
+}
+
+#[tokio::test]
+async fn no_edit_builds_on_a_value_in_doubt_whoever_leads() {
+    for owner in 0..3 {
+        let (nodes, key, _) = returned_with_sole_copy(owner).await;
+        let append = Arc::new(Program::on(key, "APPEND", ["x".into()]));
+        let length = nodes[owner].coordinator().perform(append, None, &RequestOptions::default()).await;
+        // The first owner leads. If it has the value, its round may fail.
+        assert!(
+            matches!(length, Ok(Output::Integer(1))) || (owner == 0 && length.is_err()),
+            "{owner}: {length:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_read_repair_leaves_no_copy_of_a_value_in_doubt() {
+    let (nodes, key, vnode) = returned_with_sole_copy(2).await;
+    let options = RequestOptions { consistency: Some(Consistency::All), ..RequestOptions::default() };
+    let read = nodes[2].coordinator().get(key.clone(), &options).await.unwrap();
+    assert!(read.value.is_some() && !nodes[..2].iter().any(|node| shows(node, vnode, &key)));
+}
+
+#[tokio::test]
+async fn a_read_does_not_evict_a_value_in_doubt() {
+    let nodes = TestNode::cluster(3, 3).await;
+    let (local, me) = (&nodes[0].replicas().local, nodes[0].id());
+    let ((key, vnode), doubt) = (put_value(local, "page"), doubt_about(local, me, "*"));
+    local.keep_doubts(me, doubt.clone());
+    assert!(!shows(&nodes[0], vnode, &key));
+    local.end_doubts(me, &doubt);
+    assert!(shows(&nodes[0], vnode, &key));
+}
+
+#[tokio::test]
+async fn two_owners_that_doubt_each_other_show_their_values() {
+    let nodes = TestNode::cluster(2, 2).await;
+    let locals = [0, 1].map(|it| &nodes[it].replicas().local);
+    let [(key, vnode), _] = locals.map(|local| put_value(local, "page"));
+    for (keeper, owner) in [(0, 1), (1, 0)] {
+        locals[keeper].keep_doubts(nodes[owner].id(), doubt_about(locals[keeper], nodes[owner].id(), "*"));
+    }
+    for (keeper, owner) in [(0, 1), (1, 0)] {
+        super::deliver(nodes[keeper].replicas(), nodes[owner].id()).await;
+        assert!(!locals[owner].vnodes.doubts.of(nodes[owner].id()).is_empty());
+    }
+    assert!(nodes.iter().all(|node| shows(node, vnode, &key)));
+}
+
+#[tokio::test]
+async fn missed_keys_arrive_in_pages_and_are_refused_beyond_their_limit() {
+    let nodes = TestNode::cluster(2, 2).await;
+    let (keeper, owner) = (&nodes[0].replicas().local, nodes[1].id());
+    let missed = |count: usize| DoubtPage {
+        missed: (0..count as u64).map(|hash| ((Vnode(0), hash), Tag::FIRST)).collect(),
+        ..DoubtPage::default()
+    };
+    let kept = missed(2 * limits::DOUBT_PAGE_KEYS + 1);
+    assert!(
+        keeper.keep_doubts(owner, kept.clone()) && !keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS))
+    );
+    nodes[1].replicas().forward_doubts(nodes[0].id(), owner, Vnode(0)..=Vnode(0)).await.unwrap();
+    assert!(nodes[1].replicas().local.vnodes.doubts.of(owner) == kept);
+}

@@ -1,0 +1,132 @@
+//! Carries doubts between nodes, and asks owners whether another one is absent. A node of 0.1.5 gets the calls that it knows.
+
+use crate::{limits, replica::Replicas};
+use futures::future::join_all;
+use shoal_membership::ClusterView;
+use shoal_peer::message::{
+    Dial, Doubt, DoubtPage, GetDoubtPage, GetDoubts, KeepDoubt, KeepDoubtPage, PeerError, SeesAbsent,
+    TagRange,
+};
+use shoal_proto::types::{NodeId, Tag, Vnode};
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
+const TIMEOUT: std::time::Duration = limits::ROUND_ANSWER;
+
+impl Replicas {
+    /// One of the `witnesses` that reaches the member `owner`, or `None` if they all see it absent. Only then may it get a doubt.
+    ///
+    /// # Errors
+    /// If a witness does not tell.
+    pub(crate) async fn who_reaches(
+        &self,
+        view: &ClusterView,
+        witnesses: &[u16],
+        owner: u16,
+    ) -> Result<Option<u16>, PeerError> {
+        let owner = &view.member(owner).node_id;
+        let each = witnesses.iter().map(|witness| self.sees_absent(&view.member(*witness).node_id, owner));
+        let replies = join_all(Vec::from_iter(each)).await;
+        match witnesses.iter().zip(&replies).find(|(_, reply)| **reply == Ok(false)) {
+            Some((witness, _)) => Ok(Some(*witness)),
+            None => replies.into_iter().try_for_each(|reply| reply.map(drop)).map(|()| None),
+        }
+    }
+
+    async fn sees_absent(&self, witness: &NodeId, owner: &NodeId) -> Result<bool, PeerError> {
+        if witness == self.local.cluster.view().me() {
+            return Ok(self.peers.finds_absent(owner).await);
+        }
+        match self.peers.ask(witness, SeesAbsent { owner: owner.clone() }, TIMEOUT).await {
+            Err(PeerError::UnknownCall) => {
+                self.peers.ask(witness, Dial { node: owner.clone() }, TIMEOUT).await.map(|(is_up, _)| !is_up)
+            }
+            reply => reply,
+        }
+    }
+
+    /// Has all `keepers` keep these doubts for the member `owner`. Returns whether they all do.
+    pub(crate) async fn leave_doubts(
+        &self,
+        view: &ClusterView,
+        keepers: &[u16],
+        owner: u16,
+        page: &DoubtPage,
+    ) -> bool {
+        let owner = &view.member(owner).node_id;
+        let each = keepers.iter().map(|keeper| self.give_doubts(&view.member(*keeper).node_id, owner, page));
+        join_all(Vec::from_iter(each)).await.into_iter().all(|is_kept| is_kept)
+    }
+
+    /// Has `keeper`, which may be `owner` itself, keep these doubts. Returns whether it does.
+    pub(crate) async fn give_doubts(&self, keeper: &NodeId, owner: &NodeId, page: &DoubtPage) -> bool {
+        match self.ask(keeper, KeepDoubtPage { owner: owner.clone(), page: page.clone() }, TIMEOUT).await {
+            Err(PeerError::UnknownCall) => {
+                let each =
+                    as_patterns(owner, page).map(|doubt| self.ask(keeper, KeepDoubt { doubt }, TIMEOUT));
+                !join_all(Vec::from_iter(each)).await.contains(&Err(PeerError::NoReply))
+            }
+            reply => reply == Ok(true),
+        }
+    }
+
+    /// The first page of the pending doubts that `keeper` has for `owner`, `from` a key on and through the `last` vnode.
+    pub(crate) async fn get_doubts(
+        &self,
+        keeper: &NodeId,
+        owner: &NodeId,
+        (from, last): ((Vnode, u64), Vnode),
+    ) -> Option<DoubtPage> {
+        match self.ask(keeper, GetDoubtPage { owner: owner.clone(), from, last }, TIMEOUT).await {
+            Err(PeerError::UnknownCall) => {}
+            reply => return reply.ok(),
+        }
+        let patterns = match self.ask(keeper, GetDoubts { owner: owner.clone() }, TIMEOUT).await {
+            Err(PeerError::UnknownCall) => Vec::new(),
+            reply => reply.ok()?,
+        };
+        let mut page = DoubtPage { patterns, missed: Vec::new() };
+        page.retain(|vnode| (from.0..=last).contains(&vnode));
+        Some(page)
+    }
+
+    /// Gives `owner` the doubts about `vnode` that its other owners keep, before this node copies from it. An owner that does not answer
+    /// must not hold up a rebuild. `None` if this node's own have not arrived.
+    pub(crate) async fn forward_all_doubts(&self, owner: &NodeId, vnode: Vnode) -> Option<()> {
+        let view = self.local.cluster.view();
+        let others = view.co_owners(vnode).map(|it| &view.member(it).node_id).filter(|it| {
+            *it != owner && self.local.cluster_evicts() && self.peers.answers(it, limits::SOLE_COPY_PATIENCE)
+        });
+        let keepers = [view.me()].into_iter().chain(others);
+        join_all(Vec::from_iter(keepers.map(|it| self.forward_doubts(it, owner, vnode..=vnode)))).await[0]
+    }
+
+    /// Gives `owner` the doubts about these `vnodes` that `keeper` has not delivered yet. `None` if one of them does not answer.
+    pub(crate) async fn forward_doubts(
+        &self,
+        keeper: &NodeId,
+        owner: &NodeId,
+        vnodes: RangeInclusive<Vnode>,
+    ) -> Option<()> {
+        let mut from = (*vnodes.start(), 0);
+        loop {
+            let page = self.get_doubts(keeper, owner, (from, *vnodes.end())).await?;
+            (page.is_empty() || self.give_doubts(owner, owner, &page).await).then_some(())?;
+            // The next page repeats the last key of this one.
+            match page.missed.get(limits::DOUBT_PAGE_KEYS - 1) {
+                Some((last, _)) => from = *last,
+                None => return Some(()),
+            }
+        }
+    }
+}
+
+/// The doubts of `page` for a node of 0.1.5. That knows no missed keys, so these concern their whole vnodes.
+fn as_patterns(owner: &NodeId, page: &DoubtPage) -> impl Iterator<Item = Doubt> {
+    let mut newest = BTreeMap::<Vnode, Tag>::new();
+    for ((vnode, _), through) in &page.missed {
+        newest.entry(*vnode).and_modify(|it| *it = (*it).max(*through)).or_insert(*through);
+    }
+    let vnodes = newest.into_iter().map(|(vnode, through)| (vnode, TagRange { above: None, through }));
+    let missed = Some(Doubt { owner: owner.clone(), keys: None, vnodes: vnodes.collect() });
+    page.patterns.iter().cloned().chain(missed.filter(|it| !it.vnodes.is_empty()))
+}
