@@ -1,19 +1,21 @@
 #!/usr/bin/env python3
-"""The load that a full cache leaves to its database through a death and a rolling upgrade, beside Valkey Cluster in the same memory.
+"""The load that a full cache leaves to its database through failures or changes of members, beside Valkey Cluster in the same memory.
 
-    SHOAL=target/dist/shoal PEER=valkey-server benches/database_load.py [PICTURE.svg]
+    SHOAL=target/dist/shoal PEER=valkey-server benches/database_load.py [--members] [PICTURE.svg]
 
 An application reads keys of a Zipf distribution through a cluster client, and stores a value after each miss. Each cluster has six
-servers. One is killed, and later all restart in turn without snapshots. The application waits while slots have no server, so the
-figures count lost values and not lost time. They are counts, so the machine may be busy.
+servers. One is killed, and later all restart in turn without snapshots. With --members, a seventh joins instead, and later one of
+the first six leaves; `valkey-cli --cluster rebalance` moves Valkey's slots. The application waits while slots move or have no server, so
+the figures count lost values and not lost time. They are counts, so the machine may be busy.
 """
 
+import argparse
 import random
-import sys
 from binascii import crc_hqx
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from itertools import accumulate
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
 from pathlib import Path
 from statistics import mean
 
@@ -26,10 +28,10 @@ MEMORY_MIB = 16
 KEYS, VALUE = 200_000, random.Random(1).randbytes(2000)
 # In reads: one pipeline, and one point of the picture.
 PIPELINE, POINT = 250, 2500
-# In points: the warm-up, the time at rest, the time after the death or the upgrade, and that between two restarts.
+# In points: the warm-up, the time at rest, the time after each event, and that between two restarts.
 WARM_UP, REST, RECOVERY, BETWEEN = 120, 20, 50, 4
-DEATH, UPGRADE = REST, REST + RECOVERY
-END = UPGRADE + SERVERS * BETWEEN + RECOVERY
+# Shoal, or the copies that Valkey keeps of each key.
+CLUSTERS = {"Shoal, three owners": 0, "Valkey without replicas": 1, "Valkey with one replica each": 2}
 
 
 class Application:
@@ -60,23 +62,59 @@ class Application:
         return [100 * sum(self.pipeline() for _ in range(POINT // PIPELINE)) / POINT for _ in range(points)]
 
 
-def measure(cluster: Cluster) -> list[float]:
-    application = Application(cluster)
-    loads = application.run(WARM_UP + REST)[WARM_UP:]
+def die(cluster: Cluster) -> None:
     cluster.servers[0].stop(kill=True)
     cluster.after_death(cluster.servers[0])
-    loads += application.run(RECOVERY)
-    for server in cluster.servers:
-        cluster.restart(server)
-        loads += application.run(BETWEEN)
-    return loads + application.run(RECOVERY)
 
 
-def draw(series: dict[str, list[float]]) -> str:
+def restart(number: int) -> Callable[[Cluster], None]:
+    return lambda cluster: cluster.restart(cluster.servers[number])
+
+
+@dataclass(frozen=True)
+class Event:
+    label: str
+    column: str
+    steps: list[Callable[[Cluster], None]]
+    # The points after each step.
+    between: int = 0
+
+    def points(self) -> int:
+        return len(self.steps) * self.between + RECOVERY
+
+
+FAILURES = [
+    Event("a server dies", "Peak after a death", [die]),
+    Event("all restart in turn", "Peak in an upgrade", [restart(number) for number in range(SERVERS)], BETWEEN),
+]
+CHANGES = [
+    Event("a seventh joins", "Peak after a join", [lambda cluster: cluster.join()]),
+    Event("one leaves", "Peak after a leave", [lambda cluster: cluster.leave(cluster.servers[0])]),
+]
+
+
+def measure(cluster: Cluster, events: list[Event]) -> list[float]:
+    application = Application(cluster)
+    loads = application.run(WARM_UP + REST)[WARM_UP:]
+    for event in events:
+        for step in event.steps:
+            step(cluster)
+            loads += application.run(event.between)
+        loads += application.run(RECOVERY)
+    return loads
+
+
+def beginnings(events: list[Event]) -> list[int]:
+    """The first point of each event, and the end of the last."""
+    return list(accumulate((it.points() for it in events), initial=REST))
+
+
+def draw(series: dict[str, list[float]], events: list[Event]) -> str:
+    *firsts, end = beginnings(events)
     top = 10 * (int(max(map(max, series.values()))) // 10 + 1)
 
     def x(point: float) -> float:
-        return round(40 + 740 * point / END, 1)
+        return round(40 + 740 * point / end, 1)
 
     def y(load: float) -> float:
         return round(290 - 230 * load / top, 1)
@@ -85,14 +123,15 @@ def draw(series: dict[str, list[float]]) -> str:
         '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 800 320" font-family="sans-serif" font-size="12">',
         '<rect width="800" height="320" fill="white"/>',
         '<text x="10" y="20" font-weight="bold">Database queries per 100 reads: six full servers with the same memory</text>',
-        f'<text x="{x(END)}" y="308" text-anchor="end">{END * POINT:,} reads</text>',
+        f'<text x="{x(end)}" y="308" text-anchor="end">{end * POINT:,} reads</text>',
     ]
-    for first, points, event in (DEATH, 1, "a server dies"), (UPGRADE, SERVERS * BETWEEN, "all restart in turn"):
+    for first, event in zip(firsts, events, strict=True):
+        points = max(1, event.points() - RECOVERY)
         parts.append(f'<path d="M{x(first - 1)} {y(top)}H{x(first - 1 + points)}V{y(0)}H{x(first - 1)}" fill="#eee"/>')
-        parts.append(f'<text x="{x(first - 1 + points / 2)}" y="308" text-anchor="middle">{event}</text>')
+        parts.append(f'<text x="{x(first - 1 + points / 2)}" y="308" text-anchor="middle">{event.label}</text>')
     for load in range(0, top + 1, 10):
-        parts.append(f'<path d="M{x(0)} {y(load)}H{x(END)}" stroke="#ddd"/><text x="34" y="{y(load) + 4}" text-anchor="end">{load}</text>')
-    for n, ((name, loads), colour) in enumerate(zip(series.items(), ["#2166ac", "#e08214", "#777"], strict=True)):
+        parts.append(f'<path d="M{x(0)} {y(load)}H{x(end)}" stroke="#ddd"/><text x="34" y="{y(load) + 4}" text-anchor="end">{load}</text>')
+    for n, ((name, loads), colour) in enumerate(zip(series.items(), ["#2166ac", "#e08214", "#777"], strict=False)):
         line = " ".join(f"{x(point)},{y(load)}" for point, load in enumerate(loads))
         parts.append(f'<polyline points="{line}" fill="none" stroke="{colour}" stroke-width="2"/>')
         parts.append(f'<text x="{40 + 220 * n}" y="44" fill="{colour}">■ {name}</text>')
@@ -100,14 +139,23 @@ def draw(series: dict[str, list[float]]) -> str:
 
 
 def main() -> None:
-    series = {}
-    print("| Queries per 100 reads | At rest | Peak after a death | Peak in an upgrade |\n|---|---|---|---|")
-    for name, copies in ("Shoal, three owners", 0), ("Valkey without replicas", 1), ("Valkey with one replica each", 2):
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--members", action="store_true", help="a join and a leave, in the place of the failures")
+    parser.add_argument("picture", nargs="?", type=Path)
+    options = parser.parse_args()
+    events, series = CHANGES if options.members else FAILURES, {}
+    print(f"| Queries per 100 reads | At rest | {' | '.join(it.column for it in events)} |\n|---|---|{'---|' * len(events)}")
+    for name, copies in CLUSTERS.items():
+        # With replicas, Valkey grows by two servers at a time.
+        if options.members and copies > 1:
+            continue
         with ExitStack() as stack:
-            loads = series[name] = measure(Valkey(Machine(stack), MEMORY_MIB, copies) if copies else Shoal(Machine(stack), MEMORY_MIB))
-        print(f"| {name} | {mean(loads[:DEATH]):.1f} | {max(loads[DEATH:UPGRADE]):.1f} | {max(loads[UPGRADE:]):.1f} |", flush=True)
-    for path in sys.argv[1:]:
-        Path(path).write_text(draw(series), encoding="utf-8")
+            cluster = Valkey(Machine(stack), MEMORY_MIB, copies) if copies else Shoal(Machine(stack), MEMORY_MIB)
+            loads = series[name] = measure(cluster, events)
+        figures = [mean(loads[:REST]), *(max(loads[first:end]) for first, end in pairwise(beginnings(events)))]
+        print(f"| {name} | {' | '.join(f'{it:.1f}' for it in figures)} |", flush=True)
+    if options.picture:
+        options.picture.write_text(draw(series, events), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
-"""Six servers of Shoal, or of Valkey Cluster, with the same memory. PEER names Valkey's program."""
+"""Six servers of Shoal, or of Valkey Cluster, with the same memory. PEER names Valkey's program, and its `-cli` lies beside it."""
 
 import os
+import subprocess
 from abc import ABC, abstractmethod
 from typing import Any
 
-from .nodes import Machine, Server
+from .nodes import Machine, Server, whole
 from .resp import Word
 from .wait import wait_for
 
@@ -27,6 +28,14 @@ class Cluster(ABC):
     def restart(self, server: Server) -> None:
         """Restarts a server as gently as the product allows. It may be dead."""
 
+    @abstractmethod
+    def join(self) -> None:
+        """Adds a server, and waits until it has its share of the keys."""
+
+    @abstractmethod
+    def leave(self, server: Server) -> None:
+        """Moves the keys of a server to the others, and stops it."""
+
     def living(self) -> list[Server]:
         return [server for server in self.servers if server.process.poll() is None]
 
@@ -41,8 +50,23 @@ class Cluster(ABC):
 
 class Shoal(Cluster):
     def __init__(self, machine: Machine, memory_mib: int) -> None:
-        nodes = [machine.node(n, 0, machine.seeds(range(SERVERS)), f"--zone={n % 3}", memory_mib=memory_mib) for n in range(SERVERS)]
-        self.servers = [node.ready() for node in nodes]
+        self.machine, self.memory_mib = machine, memory_mib
+        self.servers = [node.ready() for node in [self.start(number) for number in range(SERVERS)]]
+
+    def start(self, number: int) -> Server:
+        return self.machine.node(number, 0, self.machine.seeds(range(SERVERS)), f"--zone={number % 3}", memory_mib=self.memory_mib)
+
+    def change(self, verb: str, server: Server) -> None:
+        subprocess.check_output([self.machine.program, verb, f"--node={server.address('grpc')}"])
+
+    def join(self) -> None:
+        self.servers.append(self.start(len(self.servers)).ready())
+        self.change("join", self.servers[-1])
+        whole(self.living())
+
+    def leave(self, server: Server) -> None:
+        self.change("leave", server)
+        server.stop()
 
     def after_death(self, server: Server) -> None:
         pass
@@ -57,11 +81,11 @@ class Shoal(Cluster):
 
 class Valkey(Cluster):
     def __init__(self, machine: Machine, memory_mib: int, copies: int) -> None:
-        settings = (
+        self.machine, self.settings = machine, (
             f"--cluster-enabled yes --cluster-node-timeout 2000 --maxmemory {memory_mib}mb --maxmemory-policy allkeys-lfu "
             "--repl-backlog-size 64kb --repl-diskless-sync-delay 0 --repl-diskless-load swapdb"
-        )
-        self.has_replicas, self.servers = copies > 1, [machine.redis(PEER, *settings.split()) for _ in range(SERVERS)]
+        ).split()
+        self.has_replicas, self.servers = copies > 1, [machine.redis(PEER, *self.settings) for _ in range(SERVERS)]
         primaries = self.servers[: SERVERS // copies]
         for n, server in enumerate(primaries):
             ask(server, "CLUSTER", "ADDSLOTSRANGE", SLOTS * n // len(primaries), SLOTS * (n + 1) // len(primaries) - 1)
@@ -76,6 +100,25 @@ class Valkey(Cluster):
         in_step = sum(b"master_link_status:up" in ask(it, "INFO", "replication") for it in self.servers)
         known = {ask(it, "CLUSTER", "NODES").count(b"slave ") for it in self.servers}
         return known == {in_step} == {SERVERS // 2 if self.has_replicas else 0}
+
+    def join(self) -> None:
+        """The new server is a primary without a replica."""
+        newcomer = self.machine.redis(PEER, *self.settings)
+        self.servers.append(newcomer)
+        ask(newcomer, "CLUSTER", "MEET", "127.0.0.1", self.living()[0].port)
+        wait_for("all know the new server", lambda: all(b":%d@" % newcomer.port in ask(it, "CLUSTER", "NODES") for it in self.living()))
+        self.rebalance("--cluster-use-empty-masters")
+
+    def leave(self, server: Server) -> None:
+        name = ask(server, "CLUSTER", "MYID").decode()
+        self.rebalance("--cluster-weight", f"{name}=0")
+        server.stop()
+
+    def rebalance(self, *options: str) -> None:
+        wait_for("all slots are served", self.routes)
+        command = [PEER.removesuffix("-server") + "-cli", "--cluster", "rebalance", self.servers[-1].address("resp")]
+        subprocess.run([*command, "--cluster-pipeline", "100", *options], stdout=subprocess.DEVNULL, check=True)
+        wait_for("all slots are served", self.routes)
 
     def after_death(self, server: Server) -> None:
         if not self.has_replicas:
