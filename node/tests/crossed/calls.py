@@ -1,11 +1,12 @@
 """One client makes one change to some keys, and tells the judge what it was told."""
 
+import time
 from dataclasses import dataclass
 
 from changes import NO_SUCH_REPLY, Change
 from clients import Client
 from cluster import Node
-from judge import Judge, Key
+from judge import LATE_FOR_EDITS, Judge, Key
 from lib.harness.resp import PATIENCE, Refusal
 
 
@@ -39,6 +40,7 @@ class Call:
             self.errors = [error] * len(targets)
 
     def send(self) -> "Call":
+        self.sent_at = time.monotonic()
         if self.client:
             self.client.send()
         return self
@@ -61,6 +63,8 @@ class Call:
         change, terms = self.change, self.terms
         for key in keys:
             key.note(f"{change.name} at {self.node}: {reply!r}")
+            # Its leader may have seen the holder absent.
+            key.may_miss |= key.has_one_copy and time.monotonic() - self.sent_at >= LATE_FOR_EDITS
         if isinstance(reply, Exception):
             self.errors.append(reply)
         else:

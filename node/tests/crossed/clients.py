@@ -1,19 +1,22 @@
 """A client for each protocol. Sending and receiving are apart, so that an event can strike between them. No client repeats a request."""
 
 import json
+import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import grpc
 from cluster import HTTP, MEMCACHED, Node
 from google.protobuf import text_format  # type: ignore[import-untyped]
-from lib.harness.resp import Connection, Refusal, decode, encode
+from judge import Key
+from lib.harness.resp import PATIENCE, Connection, Refusal, decode, encode
 from network import RESP
 
 SERVICES = {name: grpc.protos_and_services(f"{name.lower()}.proto") for name in ["Kv", "Atomic", "Commands"]}
+PIPELINE = 100
 
 
 class Client(ABC):
@@ -170,6 +173,28 @@ class Grpc(Client):
 
     def close(self) -> None:
         self.channel.close()
+
+
+def ask_once(node: Node, keys: list[Key], request: Callable[[Key], str], protocol: type[Client] = Resp) -> dict[Key, Any]:
+    """The reply for each key, or its error."""
+    replies: dict[Key, Any] = {}
+    try:
+        with closing(protocol(node, PATIENCE)) as client:
+            for at in range(0, len(keys), PIPELINE):
+                requests = {key: request(key).replace("$k", key.name) for key in keys[at : at + PIPELINE]}
+                client.prepare(list(requests.values()))
+                began = time.monotonic()
+                client.send()
+                for key, sent in requests.items():
+                    try:
+                        replies[key] = client.receive(sent)
+                        if not replies[key] and key.may_seem_missing_after(time.monotonic() - began):
+                            replies[key] = TimeoutError("the miss has taken so long that a holder may have been late")
+                    except Refusal as error:
+                        replies[key] = error
+    except (OSError, Refusal) as error:
+        return dict.fromkeys(keys, error) | replies
+    return replies
 
 
 def dialogue(talk: Callable[[Resp, list[str]], object]) -> type[Client]:

@@ -12,17 +12,19 @@ from lib.harness.resp import PATIENCE
 from lib.harness.wait import wait_for
 
 HTTP, GRPC, GOSSIP, MEMCACHED = range(network.RESP + 1, network.RESP + 5)
+# More than any pair writes.
+ROOMY_MIB = 128
 
 
 class Node(Server):
-    def __init__(self, cluster: "Cluster", number: int, is_old: bool = False) -> None:
+    def __init__(self, cluster: "Cluster", number: int, is_old: bool = False, flags: tuple[str, ...] = ()) -> None:
         self.number, self.is_old, self.home = number, is_old, cluster.folder / "data" / str(number)
-        self.grpc = f"{network.peer(number)}:{GRPC}"
+        self.name, self.grpc = f"{network.peer(number)}:{GOSSIP}", f"{network.peer(number)}:{GRPC}"
         self.peak_mib = 0
         host, program = network.host(number), os.environ["SHOAL_PREVIOUS"] if is_old else SHOAL
         command = ["ip", "netns", "exec", f"n{number}", *serve_command(program, self.home, network.RESP, host, network.peer(number))]
         command += ["--insecure-bind", f"--memcached={host}:{MEMCACHED}", *(it.format(home=self.home) for it in cluster.flags)]
-        command += [f"--max-memory={cluster.memory_mib}MiB"]
+        command += [*flags, f"--max-memory={cluster.memory_mib}MiB"]
         super().__init__(cluster.stack, network.RESP, command, cluster.folder / f"node-{number}.log", host)
 
     def __str__(self) -> str:
@@ -49,26 +51,28 @@ class Node(Server):
 
 
 class Cluster:
-    def __init__(self, stack: ExitStack, folder: Path, count: int, old_nodes: int, memory_mib: int, flags: list[str]) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, count: int, old_nodes: int, replicas: int, memory_mib: int, flags: list[str]) -> None:
         # One more is for a newcomer.
         network.create(range(count + 1))
-        self.stack, self.folder, self.memory_mib = stack, folder, memory_mib
-        self.flags = [*flags, "--seed=" + ",".join(f"{network.peer(number)}:{GOSSIP}" for number in range(count))]
+        self.stack, self.folder, self.replicas, self.memory_mib = stack, folder, replicas, memory_mib
+        self.flags = [*flags, f"--replicas={replicas}", "--seed=" + ",".join(f"{network.peer(number)}:{GOSSIP}" for number in range(count))]
         self.nodes = [Node(self, number, is_old=number >= count - old_nodes) for number in range(count)]
         self.members = list(self.nodes)
         # The node that the event is about.
         self.subject = self.nodes[0]
         # A member of today's release, which only the events of all nodes strike.
         self.bystander = self.nodes[1]
+        # When the last listing began that a steady client has finished.
+        self.listed_at = 0.0
         self.wait_until_whole()
 
-    def add(self) -> None:
-        self.subject = Node(self, len(self.nodes))
+    def add(self, *flags: str) -> None:
+        self.subject = Node(self, len(self.nodes), flags=flags)
         self.nodes.append(self.subject)
 
     def make_room(self) -> None:
         """Raises the limit on memory, also for later starts."""
-        self.memory_mib *= 3
+        self.memory_mib = max(self.memory_mib, ROOMY_MIB)
         for node in self.nodes:
             node.connect().ask("CONFIG", "SET", "maxmemory", self.memory_mib << 20)
             node.command[-1] = f"--max-memory={self.memory_mib}MiB"
@@ -91,5 +95,5 @@ class Cluster:
 
     def wait_until_replicated(self) -> None:
         # An owner that is full or late gets its copies only from anti-entropy.
-        if self.bystander.connect().frames(["WAIT", 2, 3000]) != [":2"]:
+        if self.bystander.connect().frames(["WAIT", self.replicas - 1, 3000]) != [f":{self.replicas - 1}"]:
             self.wait_until_settled()

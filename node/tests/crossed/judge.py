@@ -1,17 +1,33 @@
-"""A map from each key to the values that it may have, by what the clients were told. It knows nothing of owners or versions.
+"""A map from each key to the values that it may have, by what the clients were told. It knows nothing of versions.
 
 It excuses only this, as GUARANTEES.md does:
 
 - A request that has failed may take effect, at any later time.
-- A key may be missing if the policy may have evicted it, or if the cluster has lost its memory. That never excuses an older value.
+- A key may be missing while memory is short, if the policy may evict it. That ends once the cache has room again.
+- A key may be missing if all its holders have lost their memory. So may one that an absent owner held alone, if a client has changed or
+  listed it meanwhile. `holders.py` works these keys out. No such loss excuses an older value.
+- A request may miss a key whose holders are absent or late. A read at ONE may also miss one that its home has evicted.
 - Until the owners have settled, a read may find what a write below QUORUM has replaced.
 """
 
 import time
 from collections import defaultdict
 from dataclasses import dataclass, field
+from enum import IntEnum
 
 from values import CHANGED, MISSING, PADDING, Effect, Type, Value
+
+# Seconds. An owner that answers within this time is not late.
+LATE_FOR_READS, LATE_FOR_EDITS = 0.25, 0.5
+
+
+class Look(IntEnum):
+    """How thoroughly a request looks for a key. Listings and backups ask all owners."""
+
+    NONE = 0
+    ONE = 1
+    QUORUM = 2
+    ALL = 3
 
 
 def clock(seconds: float) -> str:
@@ -28,7 +44,14 @@ class Key:
     first: Value
     has_expiry: bool
     is_fresh: bool
+    # It may be gone for good.
     may_miss: bool = False
+    # Whether some of its owners have evicted it, and whether all but one have.
+    has_few_copies: bool = False
+    has_one_copy: bool = False
+    # The most thorough look that may miss it although it exists: at any time, and until the cluster has settled after the event.
+    missed_by: Look = Look.NONE
+    missed_meanwhile_by: Look = Look.NONE
     values: set[Value] = field(default_factory=lambda: {MISSING})
     # What writes below QUORUM have replaced.
     stale: set[Value] = field(default_factory=set)
@@ -46,6 +69,10 @@ class Key:
         for effect in self.pending:
             values |= set(map(effect, values))
         return values
+
+    def may_seem_missing_after(self, seconds: float) -> bool:
+        """Whether only a late holder could excuse the miss of a read that has taken so long."""
+        return self.has_few_copies and seconds >= LATE_FOR_READS and MISSING not in self.allowed()
 
     def acknowledge(self, effect: Effect, has_quorum: bool, was_missing: bool | None = None) -> bool:
         """Returns whether the key can have been as the reply says."""
@@ -72,8 +99,10 @@ class Judge:
         """A finding that is not about one key."""
         self.complaints.append(f"{observer} | {what}")
 
-    def see(self, key: Key, value: Value, observer: str, where: object) -> None:
+    def see(self, key: Key, value: Value, observer: str, where: object, look: Look = Look.ALL) -> None:
         self.observations += 1
+        if not value and look <= max(key.missed_by, key.missed_meanwhile_by):
+            return
         if value not in (allowed := key.allowed()):
             key.note(f"{observer} at {where} finds {value}, and not one of {sorted(allowed)}")
             self.blame(key, observer, "lost" if not value else "wrong value" if any(allowed) else "back after its removal")
@@ -81,6 +110,7 @@ class Judge:
     def settle(self) -> None:
         for key in self.keys:
             key.stale.clear()
+            key.missed_meanwhile_by = Look.NONE
 
     def check_transactions(self) -> None:
         for keys in self.transactions:

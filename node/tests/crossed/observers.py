@@ -3,44 +3,26 @@
 import json
 import os
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 import rdb
 from calls import Call, Terms
 from changes import Change
-from clients import Client, Grpc, Memcached, Resp, Rest
+from clients import Client, Grpc, Memcached, Resp, Rest, ask_once
 from cluster import Cluster, Node
-from judge import Judge, Key
+from judge import Judge, Key, Look
 from lib.harness.resp import PATIENCE, Frame, Refusal, as_text, decode
 from lib.harness.wait import poll, wait_for
 from values import EDITED, FIRST, LARGE_HASH, STRING, TYPES, Value, gains
 
 # That of all judged keys.
 PREFIX = "k:"
-PIPELINE = 100
+# The keys that are listed while the event goes on.
+GLANCED = "untouched counter"
 # Seconds for what nodes tell each other or their clients at once, or once a second.
 NEWS = 20
-
-
-def ask_once(node: Node, keys: list[Key], request: Callable[[Key], str], protocol: type[Client] = Resp) -> dict[Key, Any]:
-    """The reply for each key, or its error."""
-    replies: dict[Key, Any] = {}
-    try:
-        with closing(protocol(node, PATIENCE)) as client:
-            for at in range(0, len(keys), PIPELINE):
-                requests = {key: request(key).replace("$k", key.name) for key in keys[at : at + PIPELINE]}
-                client.prepare(list(requests.values()))
-                client.send()
-                for key, sent in requests.items():
-                    try:
-                        replies[key] = client.receive(sent)
-                    except Refusal as error:
-                        replies[key] = error
-    except (OSError, Refusal) as error:
-        return dict.fromkeys(keys, error) | replies
-    return replies
 
 
 def ask(node: Node, keys: list[Key], request: Callable[[Key], str], protocol: type[Client] = Resp) -> dict[Key, Any]:
@@ -83,7 +65,7 @@ class Observer:
         """Returns the keys that it has found. The `request` has braces for the command that reads a key's type."""
         values = {key: key.type.value(it) for key, it in ask(node, keys, lambda key: request.format(key.type.read), protocol).items()}
         for key, value in values.items():
-            self.judge.see(key, value, name, node)
+            self.judge.see(key, value, name, node, Look.QUORUM if "QUORUM" in request else Look.ONE)
             key.found = value or key.found
         return [key for key in keys if values[key]]
 
@@ -93,19 +75,28 @@ class Reads(Observer):
         # Reads repair keys and make them popular, so most are left alone.
         for key, reply in ask_once(node, keys[::5], lambda key: f"CL QUORUM {key.type.read}").items():
             if not isinstance(reply, Exception):
-                self.judge.see(key, key.type.value(reply), f"read at QUORUM {when}", node)
+                self.judge.see(key, key.type.value(reply), f"read at QUORUM {when}", node, Look.QUORUM)
 
     def look(self) -> None:
         keys, nodes = self.judge.keys, self.cluster.nodes
         for node in nodes:
             self.read("read", node, keys)
-        for node in nodes:
-            share = keys[node.number :: len(nodes)]
+        for place, node in enumerate(nodes):
+            share = keys[place :: len(nodes)]
             strings = [key for key in share if key.type is STRING]
             self.read("memcached get", node, strings[::10], "get $k", Memcached)
             self.read("REST GET", node, strings[1::10], "GET /cache/$k", Rest)
             self.read("gRPC Get", node, strings[2::20], "Kv Get key: '$k'", Grpc)
             self.read("read at QUORUM", node, share, "CL QUORUM {}")
+
+
+class ColdReads(Observer):
+    """Reads each key that had few copies once, before other observers repair it."""
+
+    def look(self) -> None:
+        keys, nodes = [key for key in self.judge.keys if key.has_few_copies and key.phase == "never"], self.cluster.nodes
+        for place, node in enumerate(nodes):
+            self.read("first read", node, keys[place :: len(nodes)])
 
 
 class Edit(Observer):
@@ -136,7 +127,7 @@ class Edit(Observer):
                 call = Call(self.judge, change, [[key] for key in excused], node, Terms()).send().finish()
                 edited += [key for [key] in call.acknowledged]
                 for key, may_miss in excused.items():
-                    key.may_miss = may_miss
+                    key.may_miss |= may_miss
             if self.unconfirmed_misses() > misses:
                 for key in found:
                     key.values |= {(EDITED,)} if key.may_miss else set()
@@ -161,7 +152,7 @@ class Listing(Observer):
 
     def glance(self, node: Node, keys: list[Key], when: str) -> None:
         # An absent owner may drop all that a listing has missed, which would hide what the changes have left on it.
-        keys = [key for key in keys if key.change == "untouched counter"]
+        keys = [key for key in keys if key.change == GLANCED]
         with suppress(OSError, Refusal):
             names = self.names(node, keys)
             self.early.append((f"{self.name} {when}", node, [key for key in keys if key.name not in names]))
@@ -249,6 +240,9 @@ class Cache:
         for key in keys:
             with suppress(Refusal):
                 value = key.type.value(decode(self.reply()))
+                # It would keep a miss for longer than the cause of that lasts.
+                if not value and key.has_few_copies:
+                    self.copies.pop(key.name, None)
                 if key.name in self.copies:
                     self.copies[key.name] = value
                     key.note(f"a tracking client keeps {value}")
@@ -325,4 +319,4 @@ class Memory(Observer):
 
 
 # They look in this order. Those that leave the copies as they are come first.
-OBSERVERS: list[type[Observer]] = [Memory, Tracking, Scan, Keys, Quota, Edit, Backup, Reads]
+OBSERVERS: list[type[Observer]] = [Memory, Tracking, Scan, Keys, ColdReads, Quota, Edit, Backup, Reads]

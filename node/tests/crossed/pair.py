@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -18,14 +19,16 @@ from pathlib import Path
 
 from calls import Call, Terms
 from changes import CHANGES, DELETE, FLUSH, OVERWRITE, Change
-from clients import Grpc, Resp
+from clients import Grpc, Resp, ask_once
 from cluster import Cluster, Node
 from events import EVENTS, LONG, Event, Trait, wait_for_closed_sockets
+from holders import Copies, count_copies
 from judge import Judge, Key, clock
 from lib.harness.resp import PATIENCE, Refusal
 from lib.harness.wait import wait_for
-from observers import OBSERVERS, PREFIX, ask_once
+from observers import GLANCED, OBSERVERS, PREFIX
 from states import STATES, Evicts, State, fill, write
+from steady import CROWD, SteadyClients, is_listed
 from values import COUNTER, FIRST, MISSING, STRING, TYPES, Type, Value, becomes
 
 # The number of keys that each change gets in each phase.
@@ -44,7 +47,11 @@ PHASES = {
     "returning": 3,
     "after": 3,
 }
+# The phases whose changes may meet an absent owner.
+TROUBLED = PHASES.keys() - {"before", "after"}
 UNTOUCHED_PER_TYPE = 100
+# A cache that has room again gets further strings, because only those are left with one copy. So many keys must have one, and as many two.
+COLD_STRINGS, LEAST_COLD = 900, 100
 CLIENTS_AT_ONCE = 4
 # Seconds.
 GIVE_UP = 2
@@ -66,7 +73,10 @@ class Pair:
             }
             for phase, count in PHASES.items()
         }
-        self.untouched = [self.new_key(it, f"untouched {it.name}", "never", FIRST) for it in TYPES for _ in range(UNTOUCHED_PER_TYPE)]
+        for kind in [it for it in TYPES for _ in range(UNTOUCHED_PER_TYPE)] + [STRING] * COLD_STRINGS * state.gets_room:
+            self.new_key(kind, f"untouched {kind.name}", "never", FIRST)
+        self.copies: dict[Key, Copies] = {}
+        self.steady = SteadyClients(cluster, judge, chance)
         self.calm = Terms(may_refuse=state.is_out_of_memory)
 
     def has(self, traits: Trait) -> bool:
@@ -81,7 +91,6 @@ class Pair:
         is_fresh = self.chance.random() < 0.4 and phase not in ("never", "before") and not self.state.is_out_of_memory
         key = Key(name, kind, change, phase, first, has_expiry=self.chance.random() < 0.5, is_fresh=is_fresh)
         key.may_miss = self.state.evicts is Evicts.ALL_KEYS or self.state.evicts is Evicts.KEYS_WITH_EXPIRY and key.has_expiry
-        key.may_miss &= not (is_fresh and self.state.gets_room)
         self.judge.keys.append(key)
         return key
 
@@ -118,7 +127,7 @@ class Pair:
 
     def reach_state(self) -> None:
         cluster, state, parts = self.cluster, self.state, 12
-        scale = len(cluster.nodes) / state.nodes
+        scale = len(cluster.members) / state.nodes
         old = [key for key in self.judge.keys if key.first and not key.is_fresh]
         self.chance.shuffle(old)
         for part in range(parts):
@@ -129,6 +138,21 @@ class Pair:
         cluster.wait_until_settled()
         if state.gets_room:
             cluster.make_room()
+            self.end_evictions(old)
+            write(cluster, state.crowd, value_bytes=1, milliseconds=3_600_000, name=CROWD)
+
+    def end_evictions(self, old: list[Key]) -> None:
+        """From now on the policy excuses only the keys that it has taken already."""
+        self.copies = count_copies(self.cluster, old)
+        for key in self.judge.keys:
+            key.may_miss = False
+        for key, copies in self.copies.items():
+            key.may_miss, key.missed_by = not copies.holders, copies.missed_by(set())
+            key.has_few_copies, key.has_one_copy = len(copies.holders) < len(copies.owners), len(copies.holders) == 1
+        counts = Counter(len(it.holders) for it in self.copies.values())
+        print("  old keys by their copies:", ", ".join(f"{counts[it]} with {it}" for it in sorted(counts)))
+        if min(counts[1], counts[2]) < LEAST_COLD:
+            self.judge.complain("SHOAL.EXPLAIN", f"only {counts[1]} keys have one copy, and {counts[2]} have two")
 
     def store_fresh_keys(self) -> None:
         """The owners have not yet settled on these when the event strikes."""
@@ -182,13 +206,24 @@ class Pair:
                 observer.glance(cluster.bystander, self.keys("never", "before", "during"), "during the event")
 
     def expect_loss(self) -> None:
-        for key in self.judge.keys:
+        """Tells the judge what the event may cost."""
+        cluster = self.cluster
+        forgetful, absent = ({node.number for node in choice(cluster)} for choice in [self.event.forgetful, self.event.absent])
+        for key, copies in self.copies.items():
+            is_asked_for = key.phase in TROUBLED or key.change == GLANCED or is_listed(key)
+            key.may_miss |= copies.may_be_lost(forgetful, absent, is_asked_for)
+            key.missed_by = copies.missed_by(forgetful)
+            if key.has_few_copies:
+                key.missed_meanwhile_by = copies.missed_by(forgetful | absent)
+        if self.has(Trait.SEPARATES):
+            self.steady.separated = {node.number for node in cluster.nodes if node is cluster.subject or self.has(Trait.SPLITS)}
+        for key in self.judge.keys if self.has(Trait.LOSES_ALL) else []:
             if key.phase == "after":
                 key.values = {MISSING}
             else:
                 key.may_miss = True
 
-    def go_through_event(self) -> None:
+    def go_through_event(self, during: ExitStack) -> None:
         cluster, event = self.cluster, self.event
         struck = list(cluster.nodes) if self.has(Trait.STRIKES_ALL) else [cluster.subject]
         is_unnoticed = self.has(Trait.ANSWERS | Trait.TOGETHER) and not (self.state.old_nodes and event.seconds >= LONG)
@@ -204,8 +239,7 @@ class Pair:
         others = [self.after_strike(partial(self.go_elsewhere, call)) for call in abandoned]
         self.store_fresh_keys()
         self.announce("in-flight", "during")
-        if self.has(Trait.LOSES_ALL):
-            self.expect_loss()
+        self.expect_loss()
 
         self.log("the event strikes")
         # gRPC is slow to send, and the node would finish the other requests meanwhile.
@@ -214,6 +248,7 @@ class Pair:
         time.sleep(0.003)
         event.strike(cluster, struck)
         end = time.monotonic() + event.seconds
+        during.enter_context(self.steady.running())
         for call in waiting + abandoned:
             call.send()
         self.has_struck.set()
@@ -256,7 +291,8 @@ class Pair:
             return [error for call in calls for error in call.errors if not any(it in str(error).lower() for it in expected)]
 
         calm = self.calls["before"] + self.calls["after"]
-        beside = [it for it in self.calls["during"] if self.has(Trait.OUTLASTS) and it.node is not self.cluster.subject]
+        keeps_quorums = self.has(Trait.OUTLASTS) and not self.has(Trait.SPLITS) and self.state.replicas > 2
+        beside = [it for it in self.calls["during"] if keeps_quorums and it.node is not self.cluster.subject]
         for whom, calls, least in ("a whole cluster", calm, LEAST_SUCCESS), ("the other nodes", beside, LEAST_SUCCESS_BESIDE):
             if len(errors := faults(calls)) > (1 - least) * sum(len(call.targets) for call in calls):
                 self.judge.complain("clients", f"{len(errors)} requests to {whom} have failed, as with {errors[len(errors) // 2]!r}")
@@ -265,27 +301,24 @@ class Pair:
                 self.judge.complain("clients", f"{change.name} has never succeeded: {errors[0]!r}")
 
     def check_warmth(self, held: set[str]) -> None:
-        """Eviction excuses misses, but not that of every key, and not while there is room and no node has been left out."""
+        """Eviction excuses misses, but not that of every key."""
         if len(held) < len(self.judge.keys) / 10:
             self.judge.complain("KEYS", f"the cluster held only {len(held)} of {len(self.judge.keys)} keys before the event")
-        if self.state.gets_room and self.has(Trait.TOGETHER):
-            for key in self.untouched:
-                if key.name in held and not key.found:
-                    key.note("KEYS has listed it before the event, and no read finds it")
-                    self.judge.blame(key, "read", "lost")
 
     def run(self) -> None:
         cluster = self.cluster
+        self.event.set_up(cluster, [])
         self.log("filling")
         self.reach_state()
         held = wait_for("KEYS answers", lambda: Resp(cluster.bystander, PATIENCE).keys(f"{PREFIX}*"))
         self.announce("before")
         self.change_all("before", self.todays(), self.calm)
-        self.go_through_event()
-        self.log("observers after the event")
-        for observer in self.observers:
-            observer.glance(cluster.subject, self.judge.keys, "after the event")
-        cluster.wait_until_whole()
+        with ExitStack() as during:
+            self.go_through_event(during)
+            self.log("observers after the event")
+            for observer in self.observers:
+                observer.glance(cluster.subject, self.judge.keys, "after the event")
+            cluster.wait_until_whole()
         self.announce("after")
         self.change_all("after", self.todays(), self.calm)
         wait_for_closed_sockets()
@@ -303,6 +336,8 @@ class Pair:
         calls = [call for it in self.calls.values() for call in it]
         changes = f"{sum(len(it.acknowledged) for it in calls)} of {sum(len(it.targets) for it in calls)} changes acknowledged"
         print(f"  {len(held)} old keys held, {changes}, {self.judge.observations} values judged")
+        answered, due = self.steady.counts()
+        print(f"  steady clients: {answered} of {due} requests answered")
 
 
 def finish(futures: Iterable[Future[object]]) -> None:
@@ -315,7 +350,8 @@ def main(state_name: str, event_name: str, seed: str, folder: str) -> int:
     with ExitStack() as stack:
         try:
             count, flags = state.nodes + event.further_nodes, [*state.flags, *event.flags]
-            cluster = Cluster(stack, Path(folder), count, state.old_nodes, state.memory_mib, flags)
+            count += count % 2 if Trait.SPLITS in event.traits else 0
+            cluster = Cluster(stack, Path(folder), count, state.old_nodes, state.replicas, state.memory_mib, flags)
             pair = Pair(cluster, judge, state, event, random.Random(f"{name} {seed}"))
             # Otherwise its threads would outlast an early error.
             stack.callback(pair.has_struck.set)

@@ -6,7 +6,7 @@
 #   run.sh --help              the other options
 #
 # SHOAL            the command; without it, it is built. All pairs need an optimized one.
-# SHOAL_PREVIOUS   that of the last release; without it, it is built if a pair needs it
+# SHOAL_PREVIOUS   that of the last release; without it, it is built unless --quick does without it
 set -euo pipefail
 if [[ -n ${SHOAL:-} ]]; then SHOAL=$(realpath "$SHOAL"); fi
 if [[ -n ${SHOAL_PREVIOUS:-} ]]; then SHOAL_PREVIOUS=$(realpath "$SHOAL_PREVIOUS"); fi

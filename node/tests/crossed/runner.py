@@ -19,13 +19,15 @@ from states import STATES, Evicts
 HERE = Path(__file__).resolve().parent
 # Seconds. A pair takes about one minute.
 LONGEST = 900
+# By so much the share of answered requests may fall short of the last release's. A busy machine costs some points.
+TOLERANCE = 0.15
 
 
 def some_pairs(seed: int) -> list[str]:
-    """One pair with eviction and one without, because unoptimized nodes take ten times the processor time."""
-    chance = random.Random(seed)
-    evicting = [name for name, state in STATES.items() if state.evicts is not Evicts.NOTHING]
-    states = chance.choice(evicting), chance.choice([name for name in STATES if name not in evicting])
+    """One small pair with eviction and one without, because unoptimized nodes take ten times the processor time."""
+    chance, small = random.Random(seed), [name for name, state in STATES.items() if state.nodes <= 3 and not state.crowd]
+    evicting = [name for name in small if STATES[name].evicts is not Evicts.NOTHING]
+    states = chance.choice(evicting), chance.choice([name for name in small if name not in evicting])
     return [f"{state}/{event}" for state, event in zip(states, chance.sample(list(EVENTS), 2), strict=True)]
 
 
@@ -36,21 +38,45 @@ def previous_release() -> str:
     return os.environ.get("SHOAL_PREVIOUS") or str(TARGET / f"released/shoal-{commit}")
 
 
-def is_clean(pair: str, seed: int, logs: Path) -> bool:
-    folder, began = logs / pair.replace("/", "+"), time.monotonic()
+def run(pair: str, seed: int, folder: Path, shoal: str) -> tuple[bool, str]:
+    """Whether the pair has passed, and what it has printed."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     # The namespace for processes ends the nodes, however the pair ends.
     command = ["unshare", "-nmp" if os.geteuid() == 0 else "-rnmp", "--kill-child", "--mount-proc"]
     command += [sys.executable, str(HERE / "pair.py"), *pair.split("/"), str(seed), str(folder)]
+    variables = os.environ | {"SHOAL": shoal}
     with (folder / "findings.txt").open("w") as output:
         try:
-            has_passed = subprocess.run(command, stdout=output, stderr=output, timeout=LONGEST, check=False).returncode == 0
+            has_passed = subprocess.run(command, stdout=output, stderr=output, timeout=LONGEST, env=variables, check=False).returncode == 0
         except subprocess.TimeoutExpired:
             has_passed = False
-    report = (folder / "findings.txt").read_text() + ("" if has_passed else f"  the logs are in {folder}\n")
+    shutil.rmtree(folder / "data", ignore_errors=True)
+    return has_passed, (folder / "findings.txt").read_text()
+
+
+def answered_share(report: str) -> float | None:
+    """None if the pair has stopped early."""
+    counts = re.search(r"(\d+) of (\d+) requests answered", report)
+    return int(counts[1]) / max(1, int(counts[2])) if counts else None
+
+
+def is_clean(pair: str, options: argparse.Namespace) -> bool:
+    folder, began = options.logs.resolve() / pair.replace("/", "+"), time.monotonic()
+    has_passed, report = run(pair, options.seed, folder, os.environ["SHOAL"])
+    share = answered_share(report)
+    # No release can be much better than one that answers nearly all.
+    if share is not None and (options.compare == "all" or (options.compare == "low" and share < 1 - TOLERANCE)):
+        earlier = answered_share(run(pair, options.seed, folder / "previous", os.environ["SHOAL_PREVIOUS"])[1])
+        beside = "the last release has stopped early" if earlier is None else f"{earlier:.0%} by the last release"
+        report += f"  {share:.0%} were answered, and {beside}\n"
+        if earlier is not None and share < earlier - TOLERANCE:
+            has_passed = False
+            report += f"  {pair} | steady clients | fewer answers than from the last release\n"
+    report += "" if has_passed else f"  the logs are in {folder}\n"
     print(f"{'ok' if has_passed else 'FAILED'} {pair} after {time.monotonic() - began:.0f} s\n{report}", end="", flush=True)
-    shutil.rmtree(folder if has_passed else folder / "data", ignore_errors=True)
+    if has_passed:
+        shutil.rmtree(folder, ignore_errors=True)
     return has_passed
 
 
@@ -62,17 +88,23 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=1, help="chooses those pairs, the keys, and the order and nodes of changes")
     parser.add_argument("--jobs", type=int, help="pairs at once; they mostly wait")
     parser.add_argument("--logs", type=Path, default=TARGET / "crossed", help="where failed pairs leave their logs")
+    parser.add_argument(
+        "--compare",
+        choices=["all", "low", "none"],
+        help="the pairs that the last release runs too, to compare the shares of answered requests; by default low, and none with --quick",
+    )
     options = parser.parse_args()
+    options.compare = options.compare or ("none" if options.quick else "low")
     pairs = some_pairs(options.seed) if options.quick else [f"{state}/{event}" for event in EVENTS for state in STATES]
     for pattern in options.patterns:
         if not any(fnmatch(pair, pattern) for pair in pairs):
             parser.error(f"no pair matches {pattern}. {lists}")
     pairs = [pair for pair in pairs if any(fnmatch(pair, pattern) for pattern in options.patterns or ["*"])]
-    if any(STATES[pair.split("/")[0]].old_nodes for pair in pairs):
+    if options.compare != "none" or any(STATES[pair.split("/")[0]].old_nodes for pair in pairs):
         os.environ["SHOAL_PREVIOUS"] = previous_release()
     began = time.monotonic()
     with ThreadPoolExecutor(options.jobs or 4 * len(os.sched_getaffinity(0))) as pool:
-        verdicts = list(pool.map(lambda pair: is_clean(pair, options.seed, options.logs.resolve()), pairs))
+        verdicts = list(pool.map(lambda pair: is_clean(pair, options), pairs))
     print(
         f"{sum(verdicts)} of {len(pairs)} pairs are clean: {time.monotonic() - began:.0f} s, {sum(os.times()[:4]):.0f} s of processor time"
     )

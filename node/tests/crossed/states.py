@@ -19,9 +19,9 @@ class Evicts(Enum):
     ALL_KEYS = auto()
 
 
-def write(cluster: Cluster, count: int, value_bytes: int, milliseconds: int) -> None:
+def write(cluster: Cluster, count: int, value_bytes: int, milliseconds: int, name: str = "filler:########") -> None:
     """Writes values that nobody judges."""
-    request = encode(["SET", "filler:########", "x" * value_bytes, "PX", milliseconds]).replace(b"########", b"%08d")
+    request = encode(["SET", name, "x" * value_bytes, "PX", milliseconds]).replace(b"########", b"%08d")
     with suppress(OSError):
         connection = cluster.bystander.connect()
         while part := min(count, 500, 2**18 // value_bytes):
@@ -63,6 +63,7 @@ class State:
     flags: tuple[str, ...] = ()
     nodes: int = 3
     old_nodes: int = 0
+    replicas: int = 3
     memory_mib: int = 16
     # Other values are written among the old keys, so that owners evict different ones of those.
     among_mib: float = 0
@@ -71,7 +72,10 @@ class State:
     during_mib: float = 0
     # Small values that are written during the event, and expire at once.
     short_lived: int = 0
+    # The limit on memory rises before the first change. Keys keep their few copies, and none is evicted any more.
     gets_room: bool = False
+    # So many small values follow then, which the steady clients list.
+    crowd: int = 0
     is_out_of_memory: bool = False
 
     def top_up(self, cluster: Cluster) -> bool:
@@ -86,6 +90,11 @@ STATES = {
     # So many small values pass through that the nodes drop eviction records.
     "churning": State(is_evicting, Evicts.ALL_KEYS, among_mib=40, behind_mib=6, short_lived=30_000),
     "room-again": State(is_evicting, Evicts.ALL_KEYS, among_mib=40, gets_room=True),
+    # Each node is half of the owners, and has no quorum without the other.
+    "two-copies": State(is_evicting, Evicts.ALL_KEYS, nodes=2, replicas=2, among_mib=28, gets_room=True),
+    # Whatever a node does for each of its keys takes seconds, and is still going on when the next step of an event comes.
+    "many-keys": State(is_evicting, Evicts.ALL_KEYS, among_mib=40, gets_room=True, crowd=600_000),
+    "five-nodes": State(is_evicting, Evicts.ALL_KEYS, nodes=5, among_mib=60, gets_room=True),
     "out-of-memory": State(refuses_writes, flags=("--eviction-policy=noeviction",), among_mib=9, is_out_of_memory=True),
     "flash": State(uses_flash, Evicts.ALL_KEYS, ("--flash-dir={home}", "--flash-size=32MiB"), among_mib=40, behind_mib=3, during_mib=1),
     # A node of the last release keeps its faults: towards its own clients, and with values that only it holds. So today's promises hold

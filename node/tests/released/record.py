@@ -160,7 +160,8 @@ def record_flash(stack: ExitStack, folder: Path) -> None:
 
 def record_doubts(stack: ExitStack, folder: Path) -> None:
     """A client clears a prefix while node 0 is away. Only the snapshot of node 1 then knows that the keys of node 0 must go too."""
-    flags = ["--seed=" + ",".join(f"{LOOPBACK}:{port + 3}" for port in PORTS[:2]), "--replicas=2", "--max-memory=16MiB", "--eviction-policy=lru"]
+    seeds = ",".join(f"{LOOPBACK}:{port + 3}" for port in PORTS[:2])
+    flags = [f"--seed={seeds}", "--replicas=2", "--max-memory=16MiB", "--eviction-policy=lru"]
     away, node = whole([serve(stack, folder, n, *flags) for n in range(2)])
     client, names = node.connect(), [f"{prefix}:{n}" for prefix in ["cleared", "kept"] for n in range(100)]
     write(node, (["SET", name, name] for name in names), level="ONE")
