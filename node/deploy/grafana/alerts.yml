@@ -182,6 +182,16 @@ groups:
           description: >-
             Expect misses, or stale values if region_gap is keep or the policy may not evict them. More memory there bridges a longer outage.
 
+      - alert: ShoalLateHome
+        expr: max by (job) (shoal_troubles{kind="late_home"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: reads keep missing keys because their home does not answer in time"
+          description: >-
+            `shoal status` names the node. Check it for pauses, a processor quota or a bad link.
+
       - alert: ShoalSlowReads
         expr: max by (job) (shoal_troubles{kind="slow_reads"}) > 0
         for: 10m

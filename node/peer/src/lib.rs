@@ -17,6 +17,7 @@
 //! that writes acknowledged at ONE gather for up to 1 ms. A call needs no fence.
 
 pub mod batch;
+mod completeness;
 mod counters;
 mod forwarded;
 mod handover;
@@ -33,6 +34,7 @@ mod shares;
 mod stream;
 pub mod transfer;
 
+pub use completeness::Completeness;
 pub use counters::{LinkCounters, LinkCounts};
 pub use forwarded::has_long_script;
 pub use handover::in_batches;

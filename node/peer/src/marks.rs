@@ -71,8 +71,9 @@ impl Intent {
 
 impl From<Promise> for released::Promise {
     fn from(promise: Promise) -> Self {
-        let Promise { votes, mut copies, mut receipts, horizon, guessed, rival, transaction, unfinished } =
-            promise;
+        let Promise {
+            votes, mut copies, mut receipts, horizon, guessed, rival, transaction, unfinished, ..
+        } = promise;
         receipts.extend(guessed.into_iter().map(|ballot| (ballot, Mark::Guessed.receipt(None))));
         receipts.extend(rival.map(|ballot| (ballot, Mark::Rival.receipt(None))));
         if let Some((ballot, state)) = transaction {

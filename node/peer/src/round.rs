@@ -1,6 +1,6 @@
 //! What the messages of a round of edits say beyond the released types. No release exports this, so it is free to grow.
 
-use crate::{ReplicaError, accept_bytes};
+use crate::{Completeness, ReplicaError, accept_bytes};
 use shoal_proto::types::{Accept, KeyCopy, Receipt, Refusal, Tag, Value};
 use std::sync::Arc;
 
@@ -57,6 +57,8 @@ pub struct Promise {
     pub transaction: Option<(Tag, TransactionState)>,
     /// That transaction, if it is unfinished and the `Prepare` has no operations.
     pub unfinished: Option<Arc<Accept>>,
+    /// Whether the owner may lack a value that has reached it. Only a batch tells that.
+    pub completeness: Option<Completeness>,
 }
 
 /// An owner's answer to a message of a round.

@@ -1,6 +1,9 @@
 //! Fetches the elements of a long collection for the requests that need them. A read finds only its reference.
 
-use super::{Coordinator, CoordinatorError, GetReply, Job, QueryReply, RequestOptions, quorum::Found};
+use super::{
+    Coordinator, CoordinatorError, GetReply, Job, QueryReply, RequestOptions, finality::is_final,
+    quorum::Found,
+};
 use crate::{
     limits,
     replica::{Nearby, Need, Source as _},
@@ -66,10 +69,12 @@ impl Coordinator {
                 Nearby::new(&self.replicas, None).ask(&wanted).await.and_then(|mut it| it.splices.pop());
             return Ok(splice.map_or(Output::Nil, |splice| Output::Bulk(splice.inserted)).into());
         }
-        let read = self.search(key, Elements::UnlessOversized, options).await?;
-        if self.has_passed_over_owner(key, &read) {
+        let mut search = self.run(key.clone(), Job::Search(Elements::UnlessOversized), options).await;
+        let found = search.found(0)?;
+        if self.has_passed_over_owner(key, &found) {
             return Err(CoordinatorError::Overloaded(OWNER_SILENT));
         }
+        let read = self.get_reply(found, search.level(0), options);
         Ok(self.dump_reply(key, program, read))
     }
 
@@ -80,20 +85,17 @@ impl Coordinator {
         elements: Elements,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
-        let job = if self.cluster_may_evict() { Job::Search } else { Job::Get };
-        self.run(key.clone(), job(elements), options).await.got(0)
+        self.run(key.clone(), Job::Search(elements), options).await.got(0)
     }
 
     /// Whether a search has found no version without hearing an owner that serves listings. A backup would silently lack the key.
-    fn has_passed_over_owner(&self, key: &Key, read: &GetReply) -> bool {
+    fn has_passed_over_owner(&self, key: &Key, found: &Found) -> bool {
         let view = self.cluster.view();
         let owners = view.vnode_of(key.as_bytes()).into_iter().flat_map(|vnode| view.owners(vnode));
         let serves =
             |it: &&u16| view.member(**it).live && view.is_ready(**it) && self.replicas.can_ask(&view, **it);
-        read.value.is_none()
-            && read.outcome.tag.is_none()
-            && self.cluster_may_evict()
-            && (read.outcome.answered as usize) < owners.filter(serves).count()
+        found.version.is_none()
+            && !is_final(!found.has_gap, || usize::from(found.answered) >= owners.filter(serves).count())
     }
 
     /// The answer to `SHOAL.DUMP key`.

@@ -81,7 +81,10 @@ impl Coordinator {
     ) -> bool {
         match of_edits(view, key, options).miss {
             Some(level) => {
-                level == Consistency::One && !self.replicas.local.defers_to_home(view, vnode, view.my_index())
+                let local = &self.replicas.local;
+                level == Consistency::One
+                    && !local.defers_to_home(view, vnode, view.my_index())
+                    && !local.vnodes.declined.contains(vnode)
             }
             None => self.replicas.local.is_sure_of_misses(vnode, now),
         }

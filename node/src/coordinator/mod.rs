@@ -28,6 +28,7 @@ mod confirm;
 mod cross_slot;
 mod elements;
 mod expire;
+mod finality;
 mod forwarded;
 mod hiccups;
 mod hot;
@@ -242,9 +243,9 @@ impl Coordinator {
         view.owners(vnode).contains(&me).then(|| self.replicas.local.hash(&view, key))
     }
 
-    /// Whether an owner may have evicted a value that another one holds.
-    pub(crate) fn cluster_may_evict(&self) -> bool {
-        self.replicas.local.cluster_may_evict()
+    /// Whether some member is known to have evicted values. No promise may rely on it.
+    pub(crate) fn cluster_evicts(&self) -> bool {
+        self.replicas.local.cluster_evicts()
     }
 
     /// The cluster's time if the node knows it by now.

@@ -73,6 +73,7 @@ kinds! {
     OtherSettings "other_settings" Never,
     Proxied "proxied" Never,
     EarlierLoss "earlier_loss" Never,
+    LateHome "late_home" Never,
     SlowReads "slow_reads" Never,
     FlashSlow "flash_slow" Never,
     FlashRefuses "flash_refuses" Never,

@@ -155,6 +155,8 @@ fn what_a_node_reads_off_itself_is_a_cause() {
         (|it| it.ten_minutes.flash_errors = 1, "DEGRADED flash_failing n1"),
         (|it| (it.minute.flash_reads, it.minute.flash_read_nanos) = (10, 110_000_000), "OK flash_slow n1"),
         (|it| it.minute.flash_refused = 1, "OK flash_refuses n1"),
+        (|it| (it.ten_minutes.misses_without_home, it.late_home) = (1, Some("n2".into())), "OK late_home n1"),
+        (|it| it.late_home = Some("n2".into()), "OK"),
         (|it| (it.minute.reads, it.minute.slow_reads) = (1_000, 11), "OK slow_reads n1"),
         (|it| (it.minute.reads, it.minute.slow_reads) = (1_000, 10), "OK"),
         (|it| it.hot_keys = 1, "OK hot_keys n1"),

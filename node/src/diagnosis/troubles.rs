@@ -44,6 +44,8 @@ pub(crate) struct Readings {
     pub(crate) misses_members: bool,
     pub(crate) tombstone_pressure: f64,
     pub(crate) hot_keys: u64,
+    /// The last home without which it has reported a miss.
+    pub(crate) late_home: Option<String>,
 }
 
 macro_rules! counts {
@@ -63,6 +65,7 @@ macro_rules! counts {
 counts! {
     reads,
     slow_reads,
+    misses_without_home,
     flash_reads,
     flash_read_nanos,
     flash_errors,
@@ -190,6 +193,12 @@ impl Readings {
     }
 
     fn of_load(&self, found: &mut Found) {
+        if let (count @ 1.., Some(home)) = (self.ten_minutes.misses_without_home, &self.late_home) {
+            let problem = format!(
+                "has reported {count} misses within 10 minutes without an answer from the keys' home, last from {home}"
+            );
+            found.add(Kind::LateHome, problem, "Check that node for pauses, a processor quota or a bad link");
+        }
         let Counts { reads, slow_reads, .. } = self.minute;
         if slow_reads >= FEWEST && slow_reads > reads / 100 {
             let problem =

@@ -187,6 +187,11 @@ fn refetches(parts: &Parts) -> Vec<Family> {
         )
         .value(parts.local.store.evicted_in_doubt()),
         Family::counter(
+            "misses_without_home",
+            "Reads that missed although the home of their key was silent or out of reach",
+        )
+        .value(parts.local.vnodes.misses.without_home().0),
+        Family::counter(
             "atomic_unconfirmed_misses",
             "Rounds that took a key for missing although an owner that may hold it was silent",
         )

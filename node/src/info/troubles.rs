@@ -79,6 +79,7 @@ impl NodeFacts {
         Counts {
             reads,
             slow_reads,
+            misses_without_home: local.vnodes.misses.without_home().0,
             flash_reads: tiers.flash_reads,
             flash_read_nanos: tiers.flash_read_nanos,
             flash_errors: tiers.flash_read_errors + tiers.flash_write_errors,
@@ -106,6 +107,7 @@ impl NodeFacts {
             misses_members: cluster.view().members().iter().any(|member| !member.live),
             tombstone_pressure: local.store.guarded_pressure(),
             hot_keys: hot.count(),
+            late_home: local.vnodes.misses.without_home().1.map(|node| node.to_string()),
             ..Readings::default()
         };
         {

@@ -167,7 +167,10 @@ impl LocalReplica {
         take: impl FnOnce(Answer<'static>, Option<&Seen<'_>>),
     ) -> Option<OnFlash> {
         let (votes, mut on_flash) = (self.votes(vnode), None);
-        let nothing = |evicted| if votes { Answer::Nothing { evicted } } else { Answer::Abstains };
+        let nothing = |evicted| match votes {
+            true => Answer::Nothing { evicted, completeness: Some(self.completeness(vnode)) },
+            false => Answer::Abstains,
+        };
         let held = |version, is_collection| {
             let vouches = self.acceptor().vouches_for(vnode, &version);
             Held { version, votes, vouches, is_collection }

@@ -3,13 +3,18 @@
 
 use parking_lot::Mutex;
 use shoal_proto::types::Vnode;
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 pub(crate) struct Declined {
     /// No other lock is taken under it.
     vnodes: Mutex<Vnodes>,
+    /// Some vnode has been noted. Every miss asks, and until then takes no lock.
+    has_noted: AtomicBool,
     noted: Notify,
 }
 
@@ -21,6 +26,7 @@ struct Vnodes {
 
 impl Declined {
     pub(crate) fn note(&self, vnode: Vnode) {
+        self.has_noted.store(true, Relaxed);
         if self.vnodes.lock().waiting.insert(vnode) {
             self.noted.notify_one();
         }
@@ -28,8 +34,10 @@ impl Declined {
 
     /// Whether `vnode` may still lack such keys.
     pub(crate) fn contains(&self, vnode: Vnode) -> bool {
-        let vnodes = self.vnodes.lock();
-        vnodes.waiting.contains(&vnode) || vnodes.fetched.contains(&vnode)
+        self.has_noted.load(Relaxed) && {
+            let vnodes = self.vnodes.lock();
+            vnodes.waiting.contains(&vnode) || vnodes.fetched.contains(&vnode)
+        }
     }
 
     /// The vnodes that wait, in ascending order. It forgets those that `is_held` denies.

@@ -154,11 +154,10 @@ impl LocalReplica {
                 Reply::CountKeys(self.store.keyspace_sizes().map(|it| it.entries).into())
             }
             Request::GetTierStats(_) => Reply::GetTierStats(self.tier_stats()),
-            // A node passes on no announcement, which would then outlive the restarts of all members.
-            Request::ClusterEvicts(_) if self.store.lacks_evicted_values() => {
-                Reply::ClusterEvicts(Some(true))
+            // Without a `true` from any member, the caller relies on announcements.
+            Request::ClusterEvicts(_) => {
+                Reply::ClusterEvicts(self.store.lacks_evicted_values().then_some(true))
             }
-            Request::ClusterEvicts(_) => Reply::ClusterEvicts((!self.cluster_may_evict()).then_some(false)),
             Request::AnnounceEviction(_) => {
                 self.vnodes.popularity.note_eviction();
                 Reply::AnnounceEviction(())

@@ -14,7 +14,10 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
-use shoal_peer::message::{Period, Symptoms, Troubles, Vitals};
+use shoal_peer::{
+    Completeness,
+    message::{Period, Symptoms, Troubles, Vitals},
+};
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, ReadAnswer, Refusal, ReplicaAnswer, Tag, Trust,
     UnixMicros, UnixMillis, Value, Version, Vnode, WriteAnswer,
@@ -377,7 +380,12 @@ impl LocalReplica {
     fn with_watermarks(&self, vnode: Vnode, read: impl FnOnce() -> ReadAnswer) -> ReadAnswer {
         let confirmed = self.store.watermarks(vnode).confirmed;
         let answer = read();
-        ReadAnswer { confirmed, settled: self.store.watermarks(vnode).settled, ..answer }
+        // The released type has no field for completeness. Without a version, `accepted` says it.
+        let accepted = match answer.version {
+            Some(_) => answer.accepted,
+            None => self.completeness(vnode) == Completeness::Complete,
+        };
+        ReadAnswer { confirmed, settled: self.store.watermarks(vnode).settled, accepted, ..answer }
     }
 
     fn read_version(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> ReadAnswer {

@@ -8,7 +8,9 @@
 //! **Cost:** that can still happen to the first write through another node, for as long as it travels.
 
 use super::LocalReplica;
-use shoal_proto::types::{UnixMillis, Vnode};
+use parking_lot::Mutex;
+use shoal_peer::Completeness;
+use shoal_proto::types::{NodeId, UnixMillis, Vnode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// So many misses are checked after anything that has raised a doubt. Where they are rare, the checks cost nothing worth saving.
@@ -23,15 +25,28 @@ pub(crate) struct Misses {
     missed: Box<[AtomicBool]>,
     checked: AtomicU64,
     doubted_until: AtomicU64,
+    /// How many misses it has reported without hearing the home of their key, and the last such home.
+    without_home: Mutex<(u64, Option<NodeId>)>,
 }
 
 impl LocalReplica {
+    /// Whether this node holds all values of `vnode` that have reached it. Ask after the lookup that has found none.
+    #[inline]
+    pub(crate) fn completeness(&self, vnode: Vnode) -> Completeness {
+        match () {
+            () if self.store.lacks_evicted_values() => Completeness::Evicted,
+            () if self.vnodes.declined.contains(vnode) => Completeness::Declined,
+            () => Completeness::Complete,
+        }
+    }
+
     /// Whether a miss at ONE in `vnode` needs no second owner.
     #[inline]
     pub(crate) fn is_sure_of_misses(&self, vnode: Vnode, now: UnixMillis) -> bool {
         self.vnodes.misses.has_no_other_writer(vnode, now)
             && self.store.is_whole()
             && !self.cluster_evicts()
+            && !self.vnodes.declined.contains(vnode)
             && self.is_current(vnode, now)
     }
 }
@@ -42,6 +57,7 @@ impl Misses {
             missed: (0..vnodes).map(|_| false.into()).collect(),
             checked: 0.into(),
             doubted_until: 0.into(),
+            without_home: Mutex::default(),
         }
     }
 
@@ -54,6 +70,17 @@ impl Misses {
         if self.checked.load(Relaxed) < CHECKED {
             self.checked.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Notes a miss that the `home` of its key has not confirmed.
+    pub(crate) fn note_without_home(&self, home: &NodeId) {
+        let (count, last) = &mut *self.without_home.lock();
+        (*count, *last) = (*count + 1, Some(home.clone()));
+    }
+
+    /// How many such misses there were, and the home of the last.
+    pub(crate) fn without_home(&self) -> (u64, Option<NodeId>) {
+        self.without_home.lock().clone()
     }
 
     /// Notes a write, an edit, a hint or a repair from another node.

@@ -231,6 +231,13 @@ impl Peers {
         self.peers.read().get(target).is_some_and(|peer| peer.links.is_up())
     }
 
+    /// Whether this node has just begun to dial the member `target`, and does not know yet if it answers.
+    pub(crate) fn is_new(&self, target: &NodeId) -> bool {
+        let is_new =
+            |peer: &Peer| peer.links.operations.iter().any(|it| it.is_new(crate::limits::DOWN_AFTER));
+        self.peers.read().get(target).is_none_or(is_new)
+    }
+
     /// Whether the stream that carries calls to `target` stands, and has not been silent for `time`.
     pub(crate) fn answers(&self, target: &NodeId, time: Duration) -> bool {
         let link = self.link_for(target, 0);

@@ -17,10 +17,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{
-            AtomicBool, AtomicU64,
-            Ordering::{Acquire, Relaxed, Release},
-        },
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -33,8 +30,6 @@ const BURST: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct Popularity {
     cluster_evicts: AtomicBool,
-    /// This node has just started, and asks the members whether the cluster evicts.
-    is_asking: AtomicBool,
     /// The reports whose keys are being refetched.
     refetching: Arc<Semaphore>,
     /// Until when refetches have spent their budget.
@@ -48,27 +43,16 @@ pub(crate) struct Popularity {
 
 impl Popularity {
     pub(super) fn new() -> Self {
-        let (cluster_evicts, is_asking) = Default::default();
-        let (spent_until, refetched, refetched_bytes, sole_hits, wanted) = Default::default();
+        let (cluster_evicts, spent_until, refetched, refetched_bytes, sole_hits, wanted) = Default::default();
         let refetching = Arc::new(Semaphore::new(limits::REFETCHES));
-        Self {
-            cluster_evicts,
-            is_asking,
-            refetching,
-            spent_until,
-            refetched,
-            refetched_bytes,
-            sole_hits,
-            wanted,
-        }
+        Self { cluster_evicts, refetching, spent_until, refetched, refetched_bytes, sole_hits, wanted }
     }
 
     pub(crate) fn note_eviction(&self) {
-        self.cluster_evicts.store(true, Relaxed);
-    }
-
-    pub(crate) fn set_asking(&self, is_asking: bool) {
-        self.is_asking.store(is_asking, Release);
+        // A load leaves the cache line shared between cores.
+        if !self.cluster_evicts.load(Relaxed) {
+            self.cluster_evicts.store(true, Relaxed);
+        }
     }
 
     /// How many values refetches have stored, and how many bytes they have brought.
@@ -151,22 +135,17 @@ impl Replicas {
 }
 
 impl LocalReplica {
-    /// Whether the store of some member lacks evicted values. Each such member tells every node that starts, also after its own restart.
+    /// Whether some member is known to have evicted values, by its announcement or by a miss. The news may come late or never, so it only
+    /// routes requests and starts work. Each answer has its owner's [completeness](Self::completeness).
     #[inline]
     pub(crate) fn cluster_evicts(&self) -> bool {
         self.vnodes.popularity.cluster_evicts.load(Relaxed) || self.store.lacks_evicted_values()
     }
 
-    /// Whether the cluster evicts, or this node does not know yet. A request has to go by this before it takes a key for missing.
-    #[inline]
-    pub(crate) fn cluster_may_evict(&self) -> bool {
-        self.vnodes.popularity.is_asking.load(Acquire) || self.cluster_evicts()
-    }
-
     /// Whether `owner` may lack cold keys of `vnode` that the home has.
     #[inline]
     pub(crate) fn defers_to_home(&self, view: &ClusterView, vnode: Vnode, owner: Option<u16>) -> bool {
-        self.cluster_may_evict() && home(view, vnode) != owner
+        self.cluster_evicts() && home(view, vnode) != owner
     }
 
     /// The owners of `vnode` that may lack the cold keys which a quorum has written.

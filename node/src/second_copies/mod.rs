@@ -21,7 +21,7 @@ use crate::{
     region::Regions,
     replica::{Replicas, owners},
 };
-use futures::future::join5;
+use futures::future::join4;
 use shoal_membership::ClusterView;
 use shoal_proto::types::Vnode;
 use std::{sync::Arc, time::Duration};
@@ -33,28 +33,23 @@ const IDLE: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Works until `shutdown`.
-pub(crate) fn run(
+pub(crate) async fn run(
     replicas: Replicas,
     regions: Option<Arc<Regions>>,
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
-) -> impl Future<Output = ()> {
-    // A request may begin before the future is polled.
-    replicas.local.vnodes.popularity.set_asking(true);
-    async move {
-        let replicas = &replicas;
-        let work = join5(
-            roles::follow(replicas),
-            evictions::announce(replicas),
-            evictions::ask_members(replicas),
-            reports::send_each(replicas, regions.as_deref(), &metrics),
-            replicas.peers.cores.in_background(handover::follow_owners(replicas)),
-        );
-        tokio::select! {
-            biased;
-            () = shutdown.cancelled() => {}
-            _ = work => {}
-        }
+) {
+    let replicas = &replicas;
+    let work = join4(
+        roles::follow(replicas),
+        evictions::announce(replicas),
+        reports::send_each(replicas, regions.as_deref(), &metrics),
+        replicas.peers.cores.in_background(handover::follow_owners(replicas)),
+    );
+    tokio::select! {
+        biased;
+        () = shutdown.cancelled() => {}
+        _ = work => {}
     }
 }
 

@@ -291,7 +291,7 @@ pub struct ReadAnswer {
     pub confirmed: Option<Tag>,
     /// Up to where it knows that all owners have.
     pub settled: Option<Tag>,
-    /// The version is an edit that came in an [`Accept`].
+    /// The version is an edit that came in an [`Accept`]. Without a version: the replica holds all values that have reached it.
     pub accepted: bool,
 }
 

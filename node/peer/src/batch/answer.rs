@@ -1,7 +1,7 @@
 //! What an owner answers to a batch.
 
-use super::{Packet, Unread, counted, expiry_bytes, tag_bytes};
-use crate::limits;
+use super::{Packed as _, Packet, Source, Unread, counted, expiry_bytes, tag_bytes};
+use crate::{Completeness, limits};
 use bytes::Bytes;
 use shoal_proto::types::{Tag, Version, WriteAnswer};
 
@@ -32,6 +32,8 @@ pub enum Answer<'a> {
     Nothing {
         /// The tag of what it evicted before all owners had confirmed it.
         evicted: Option<Tag>,
+        /// It comes last, where a coordinator of protocol 5 ignores it.
+        completeness: Option<Completeness>,
     },
     /// The owner holds a value or a tombstone. The bytes are the string or the packed output that was asked for, if any.
     Held(Held, &'a [u8]),
@@ -99,7 +101,7 @@ impl<'a> Answer<'a> {
         Some(match bytes.byte()? {
             LARGE => Self::Large,
             ABSTAINS => Self::Abstains,
-            NOTHING => Self::Nothing { evicted: bytes.tag()? },
+            NOTHING => Self::Nothing { evicted: bytes.tag()?, completeness: Source::copy(bytes.0) },
             kind @ (HELD | HELD_COLLECTION) => {
                 let [votes, vouches] = bytes.array()?.map(|flag| flag != 0);
                 let (version, is_collection) = (read_version(&mut bytes)?, kind == HELD_COLLECTION);
@@ -128,9 +130,10 @@ impl AnswersMut {
             Answer::Apart => bytes.push(APART),
             Answer::Large => bytes.push(LARGE),
             Answer::Abstains => bytes.push(ABSTAINS),
-            Answer::Nothing { evicted } => {
+            Answer::Nothing { evicted, completeness } => {
                 bytes.push(NOTHING);
                 bytes.extend_from_slice(&tag_bytes(evicted));
+                completeness.iter().for_each(|it| it.pack(bytes));
             }
             Answer::Held(Held { version, votes, vouches, is_collection }, value) => {
                 let kind = if is_collection { HELD_COLLECTION } else { HELD };

@@ -8,6 +8,7 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
+    Completeness,
     message::{
         Absent, Capacity, Changes, Claim, Doubt, DoubtPage, Entries, Gaps, Grant, KeyPattern, LastUse,
         Listing, OldValue, Period, PopularKey, Progress, Refetched, RefusedCommands, Standing, Symptoms,
@@ -165,6 +166,7 @@ macro_rules! enums {
 enums! {
     Absent { Replaceable, Removable, Expendable }
     AcceptKind { Store, Stage, Commit }
+    Completeness { Complete, Declined, Evicted }
     Grant { Granted, Withheld, Outbid }
     TransactionState { Cleared, Staged, Committed }
 }
@@ -173,6 +175,33 @@ packed!(for Intent, |it, bytes| (it.kind, it.is_finishing).pack(bytes), |source|
     Some(Self { kind: source.next()?, is_finishing: source.next()?, is_at_one: false })
 });
 
+// Its completeness comes last, where a leader of protocol 5 ignores it. So nothing may follow a promise.
+packed!(
+    for Promise,
+    |it, bytes| {
+        it.votes.pack(bytes);
+        it.copies.pack(bytes);
+        it.receipts.pack(bytes);
+        it.horizon.pack(bytes);
+        it.guessed.pack(bytes);
+        it.rival.pack(bytes);
+        it.transaction.pack(bytes);
+        it.unfinished.pack(bytes);
+        it.completeness.iter().for_each(|it| it.pack(bytes));
+    },
+    |source| Some(Self {
+        votes: source.next()?,
+        copies: source.next()?,
+        receipts: source.next()?,
+        horizon: source.next()?,
+        guessed: source.next()?,
+        rival: source.next()?,
+        transaction: source.next()?,
+        unfinished: source.next()?,
+        completeness: source.next(),
+    })
+);
+
 numbers!(u8, u16, u32, u64, i64, u128);
 
 structs! {
@@ -180,7 +209,6 @@ structs! {
     OperationNumber { id, issued, is_repeat }
     EditBallot { tag, floor }
     Prepare { vnode, ballot, keys, operations, issued }
-    Promise { votes, copies, receipts, horizon, guessed, rival, transaction, unfinished }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Claim { vnode, ballot, fence }
     Patch { key, base, tag, key_expiry, splices }

@@ -62,7 +62,8 @@ proptest! {
                 Answer::Apart,
                 Answer::Large,
                 Answer::Abstains,
-                Answer::Nothing { evicted: version.touched_at },
+                Answer::Nothing { evicted: version.touched_at, completeness: None },
+                Answer::Nothing { evicted: version.touched_at, completeness: Some(crate::Completeness::Declined) },
                 Answer::Held(Held { version: *version, votes: *votes, vouches: *vouches, is_collection: *is_collection }, value),
                 Answer::Written(WriteAnswer { superseded_by: None, was_live: *votes }),
                 Answer::Written(WriteAnswer { superseded_by: Some(*version), was_live: *votes }),
@@ -248,9 +249,21 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         rival: Some(later),
         transaction: Some((later, TransactionState::Staged)),
         unfinished: Some(accept),
+        completeness: None,
     });
     let keys = vec![key.clone().into(), NamedKey { name: "name".into(), key }];
     travels(Program { keys, arguments: vec!["DEL".into(), "".into()] });
+}
+
+#[test]
+fn completeness_follows_a_promise_of_protocol_5() {
+    use crate::{Completeness::*, message::packed};
+    let old = Promise { votes: true, copies: vec![None], ..Promise::default() };
+    for completeness in [Complete, Declined, Evicted] {
+        let new = Promise { completeness: Some(completeness), ..old.clone() };
+        assert!(packed(&new).starts_with(&packed(&old)));
+        assert_eq!(Source::copy(&packed(&new)), Some(new));
+    }
 }
 
 #[test]

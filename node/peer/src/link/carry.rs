@@ -389,6 +389,7 @@ async fn receive(
         // Answers that nobody waits for any more are late, however short their timeouts were.
         let delay = last_sent.map_or(SILENCE, |sent| now.duration_since(sent).min(SILENCE));
         link.quickest.fetch_min(delay.as_micros() as u32, Ordering::Relaxed);
+        link.last_delay.store(delay.as_micros() as u32, Ordering::Relaxed);
         let owes_more = !in_flight.lock().is_empty();
         let (silence, sent_batch) = {
             let mut pulse = pulse.lock();

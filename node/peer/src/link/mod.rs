@@ -137,6 +137,8 @@ pub struct Link {
     sent: Arc<LinkCounters>,
     up: AtomicBool,
     has_frames: AtomicBool,
+    /// The microseconds that the last answer took.
+    last_delay: AtomicU32,
     /// The peer protocol of the last stream; 0 before the first.
     protocol: AtomicU32,
     /// The shortest time in microseconds that an answer took since [`Link::take_delay`].
@@ -215,6 +217,7 @@ impl Link {
             has_frames: AtomicBool::new(false),
             protocol: AtomicU32::new(0),
             quickest: AtomicU32::new(u32::MAX),
+            last_delay: AtomicU32::new(0),
             lateness: Lateness::default(),
             created: Instant::now(),
             pulse: Mutex::default(),
@@ -273,6 +276,21 @@ impl Link {
     pub fn take_delay(&self) -> Option<Duration> {
         let micros = self.quickest.swap(u32::MAX, Ordering::Relaxed);
         (micros != u32::MAX).then(|| Duration::from_micros(micros.into()))
+    }
+
+    /// How long the last answer took.
+    #[must_use]
+    pub fn last_delay(&self) -> Duration {
+        Duration::from_micros(self.last_delay.load(Ordering::Relaxed).into())
+    }
+
+    /// Whether it was made less than `time` ago, and its first call has neither failed nor succeeded.
+    #[must_use]
+    pub fn is_new(&self, time: Duration) -> bool {
+        !self.is_up()
+            && self.protocol().is_none()
+            && self.created.elapsed() < time
+            && self.dial_error.lock().is_none()
     }
 
     /// How late the peer is with its answers at `now`; zero if it is prompt.

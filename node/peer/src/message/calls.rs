@@ -163,7 +163,7 @@ calls! {
     /// The same for the versions that have changed or expired `above` a change tag.
     41 ListChanges { walk: Walk, above: Option<Tag> } -> Option<Changes>;
 
-    /// True if the node has evicted values, and false if it knows that no member has.
+    /// True if the node has evicted values. Only 0.1.5 asks, after its start, and answers false if it knows that no member has.
     49 ClusterEvicts -> Option<bool>;
     /// Tells that the caller has evicted values, so that the owners of a key may no longer all hold it.
     50 AnnounceEviction -> ();

@@ -116,6 +116,16 @@ impl Coordinator {
     pub(crate) fn need(&self, key: &[u8], level: Consistency, is_atomic: bool) -> Need {
         Need::of(&self.cluster.glance(), key, level, is_atomic)
     }
+
+    /// The same for a read. In a full cache it may wait for the home of its key.
+    pub(crate) fn need_of_read(&self, key: &[u8], level: Consistency) -> Need {
+        let view = self.cluster.glance();
+        let home = view.vnode_of(key).and_then(|vnode| crate::replica::owners::home(&view, vnode));
+        match self.cluster_evicts() && home.is_some_and(|it| view.is_slow(it)) {
+            true => Need::SlowOwner,
+            false => Need::of(&view, key, level, false),
+        }
+    }
 }
 
 impl CoreWindow {

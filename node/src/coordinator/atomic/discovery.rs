@@ -174,7 +174,7 @@ impl Slot for OwnCopy {
     }
 
     fn lacks_keys(&self) -> bool {
-        self.replicas.local.vnodes.declined.contains(self.vnode)
+        self.replicas.local.completeness(self.vnode) != shoal_peer::Completeness::Complete
     }
 
     fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {

@@ -591,8 +591,7 @@ impl Driver {
             writers,
             has_regions,
             owners,
-            may_have_evicted: local.store.may_have_evicted()
-                || (local.cluster_may_evict() && local.vnodes.trust(vnode) != crate::replica::Trust::Ready),
+            may_have_evicted: local.store.may_have_evicted(),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
             void,
         };

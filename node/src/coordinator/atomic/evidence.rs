@@ -1,13 +1,16 @@
 //! Pure: what the promises of a round prove about its keys and operations.
 
 use crate::{
-    coordinator::quorum::Goal,
+    coordinator::{finality::is_final, quorum::Goal},
     mutant,
     replica::{COMMITTED_KEY, is_large_output, precedes},
 };
 use shoal_commands::program;
 use shoal_membership::hooks::always;
-use shoal_peer::round::{Promise, TransactionState};
+use shoal_peer::{
+    Completeness,
+    round::{Promise, TransactionState},
+};
 use shoal_proto::types::{
     CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Receipt, Setback, Tag,
     UnixMillis, Version, WriterId,
@@ -30,7 +33,7 @@ pub(super) struct Evidence {
     pub(super) has_regions: bool,
     /// How many owners there are, old and new.
     pub(super) owners: usize,
-    /// The leader may have evicted values.
+    /// The owners by which the round takes a key for missing may have evicted it.
     pub(super) may_have_evicted: bool,
     /// The leader, where reads at ONE may ask it alone. It stores each edit that it tells of, although a quorum has that without it.
     pub(super) must_hold: Option<u16>,
@@ -71,10 +74,14 @@ pub(super) enum LastTransaction {
 pub(super) const UNKNOWN: Decision = Decision::Failed { why: Setback::Unknown, maybe: true };
 
 impl Evidence {
-    /// Adds the promise of another owner. A leader that has never evicted may have missed the value that this one has evicted.
+    /// Adds the promise of another owner. A complete leader lacks only values that it has missed, and those leave eviction records.
+    /// One that rebuilds has to go by the completeness of the others.
     pub(super) fn add(&mut self, owner: u16, promise: Promise) {
         always("a round has one promise of each owner", || self.promise(owner).is_none());
         self.may_have_evicted |= promise.copies.iter().flatten().any(|copy| copy.is_evicted);
+        self.may_have_evicted |= self.promises.first().is_some_and(|(_, own)| !own.votes)
+            && promise.votes
+            && promise.completeness.is_none_or(|it| it == Completeness::Evicted);
         self.promises.push((owner, promise));
     }
 
@@ -118,10 +125,12 @@ impl Evidence {
     /// Whether the key at `place` is missing, but perhaps only evicted: an owner that has not promised may still hold it.
     #[inline]
     pub(super) fn may_be_elsewhere(&self, place: usize) -> bool {
-        self.may_have_evicted
+        let has_heard_all = || {
+            self.promises.iter().filter(|(_, it)| it.votes).count() >= self.owners
+                && !self.may_be_hinted(place)
+        };
+        !is_final(!self.may_have_evicted, has_heard_all)
             && self.copies(place).all(|copy| copy.is_evicted || Some(copy.version) < self.newest(place))
-            && (self.promises.iter().filter(|(_, promise)| promise.votes).count() < self.owners
-                || self.may_be_hinted(place))
             && !mutant::active("missing_key_leaves_no_tombstone")
     }
 

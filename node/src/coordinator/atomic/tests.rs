@@ -105,6 +105,18 @@ fn evidence(promises: &[Promise]) -> Evidence {
     }
 }
 
+#[test]
+fn a_leader_that_rebuilds_goes_by_the_completeness_of_the_others() {
+    use shoal_peer::Completeness::{Complete, Evicted};
+    let is_unsure = |votes, completeness| {
+        let mut evidence = evidence(&[Promise { votes, ..empty() }]);
+        evidence.add(1, Promise { completeness, ..empty() });
+        evidence.may_be_elsewhere(0)
+    };
+    assert_eq!([Some(Complete), Some(Evicted), None].map(|it| is_unsure(false, it)), [false, true, true]);
+    assert!(!is_unsure(true, None));
+}
+
 fn round(promises: &[Promise], operations: &[Operation]) -> Proposal {
     propose(&evidence(promises), operations, calm(), |_| None)
 }

@@ -10,14 +10,18 @@
 //! - **Evicted values.** An owner that does not hold the key reports its eviction record. If that is newer than every value
 //!   found, the read is a miss. An owner that evicted the winner counts as holding it, and is not refilled. An evicted change of
 //!   expiry counts as a tombstone once its time has passed.
+//! - **A miss** of an owner that is not complete is not [final](is_final) until the home has answered.
 //!
 //! If a repair fails, the remaining owners are asked. If too few of all take the winner, the answer comes from those that lack
 //! it, provided they meet every quorum.
 
 use super::{Places, first_places, mutants};
-use crate::mutant;
+use crate::{coordinator::finality::is_final, mutant};
 use shoal_membership::hooks::{always, sometimes};
-use shoal_peer::batch::{Answer, Held};
+use shoal_peer::{
+    Completeness,
+    batch::{Answer, Held},
+};
 use shoal_proto::types::{Consistency, ReadAnswer, Tag, UnixMillis, Version};
 
 /// The least tag that a read may return, if there is one.
@@ -66,6 +70,10 @@ pub(super) struct Terms {
     pub(super) also: Places,
     /// Those of them that the cluster has found slow. It hears them only if no other has a value.
     pub(super) slow: Places,
+    /// It begins again with all owners, if one has a [gap](Vote::has_gap).
+    pub(super) widens: bool,
+    /// Those that may be alone with the key. They matter only once an owner has a gap.
+    pub(super) sought: Places,
     /// Those whose miss at ONE needs no second owner.
     pub(super) believed: Places,
     /// The leader, if it may be alone with an edit that the read has to see. It is asked first.
@@ -83,6 +91,8 @@ pub(super) struct Vote {
     /// The version is no edit, or the owner has accepted it in a round.
     pub(super) is_accepted: bool,
     pub(super) evicted: Option<Tag>,
+    /// What an owner that holds nothing says of its vnode, if it does.
+    pub(super) completeness: Option<Completeness>,
     pub(super) confirmed: Option<Tag>,
     pub(super) settled: Option<Tag>,
 }
@@ -93,6 +103,8 @@ pub(super) enum Step {
     /// It asks one of these owners.
     Ask(Places),
     Wait,
+    /// The miss is not final without these owners. It asks them, waits for them, or [passes them over](Read::pass_over).
+    Seek(Places),
     /// It begins another attempt.
     Again(Mode),
     /// [`Read::found`] is the result.
@@ -147,6 +159,9 @@ pub(super) struct Read {
     /// The least such tag that shows an answer to be from before the owners agreed.
     outdated_by: u64,
     differs: bool,
+    has_gap: bool,
+    /// The sought owners that it does without.
+    passed_over: Places,
     /// An owner holds a value that a later write has replaced.
     has_replaced: bool,
     /// The owners that it could do without have had their time.
@@ -160,7 +175,9 @@ impl Vote {
     pub(super) fn brief(answer: &Answer<'_>) -> Option<Self> {
         Some(match *answer {
             Answer::Abstains => Self::default(),
-            Answer::Nothing { evicted } => Self { is_trusted: true, evicted, ..Self::default() },
+            Answer::Nothing { evicted, completeness } => {
+                Self { is_trusted: true, evicted, completeness, ..Self::default() }
+            }
             Answer::Held(Held { version, votes, vouches, is_collection }, _) => Self {
                 is_trusted: votes,
                 version: Some(version),
@@ -179,9 +196,18 @@ impl Vote {
             is_collection: answer.value.as_ref().is_some_and(|value| value.collection().is_some()),
             is_accepted: answer.accepted,
             evicted: answer.ghost,
+            completeness: (answer.accepted && answer.version.is_none()).then_some(Completeness::Complete),
             confirmed: answer.confirmed,
             settled: answer.settled,
         }
+    }
+
+    /// Whether the owner lacks the key, and may have lost it.
+    #[inline]
+    pub(super) fn has_gap(&self) -> bool {
+        self.is_trusted
+            && (self.evicted.is_some()
+                || (self.version.is_none() && self.completeness != Some(Completeness::Complete)))
     }
 
     /// An owner shows an evicted edit as a tombstone, so that a quorum has its leader decide. A read of one owner looks further instead.
@@ -218,6 +244,9 @@ impl Read {
     pub(super) fn next(&self, now: UnixMillis) -> Step {
         if self.is_contradicted() || (self.mode == Mode::Brief && self.differs) {
             return Step::Again(if self.mode == Mode::Brief { Mode::Detailed } else { self.mode });
+        }
+        if self.has_gap && self.terms.widens && !self.is_late {
+            return Step::Again(self.mode);
         }
         let (candidates, unheard) = (self.candidates(), self.unheard.count_ones() as u8);
         let lacking = self.needed().saturating_sub(self.answered());
@@ -267,6 +296,11 @@ impl Read {
         self.sending &= !(1 << place);
     }
 
+    /// Lets it end without these sought `owners`.
+    pub(super) fn pass_over(&mut self, owners: Places) {
+        self.passed_over |= owners;
+    }
+
     /// Takes back the question to an owner, which may be asked again.
     pub(super) fn withdraw(&mut self, place: usize) {
         self.fail(place);
@@ -292,6 +326,10 @@ impl Read {
         let is_gap = self.terms.required == 1 && !self.terms.is_binding && version.and(self.newest).is_none();
         self.differs |= self.answered != 0 && version != self.newest && self.compares() && !is_gap;
         self.answered |= owner;
+        self.has_gap |= vote.has_gap();
+        if vote.completeness == Some(Completeness::Declined) {
+            self.terms.believed &= !owner;
+        }
         self.trusted |= Places::from(vote.is_trusted) << place;
         if let Some((one, other)) = version.zip(self.newest) {
             self.has_replaced |= one.tag != other.tag && !one.min(other).dead;
@@ -355,10 +393,10 @@ impl Read {
         self.newest.filter(|version| self.evicted <= age(version).to_bits())
     }
 
-    /// Whether an owner has evicted some version of the key.
+    /// Whether an owner that has answered has a [gap](Vote::has_gap).
     #[inline]
-    pub(super) fn has_eviction_record(&self) -> bool {
-        self.evicted != 0
+    pub(super) fn has_gap(&self) -> bool {
+        self.has_gap
     }
 
     /// The version whose payload it has.
@@ -374,7 +412,8 @@ impl Read {
 
     /// The owners that it still waits for, if it could do without them all.
     pub(super) fn dispensable(&self) -> Places {
-        if self.terms.also != 0 && self.has_enough() { self.unheard } else { 0 }
+        let only_checks_miss = || self.candidates() == 0 && self.newest.is_none() && !self.is_unmet();
+        if self.has_enough() && (self.terms.also != 0 || only_checks_miss()) { self.unheard } else { 0 }
     }
 
     /// Whether it waits only for owners that it could do without, and has found no value.
@@ -427,7 +466,7 @@ impl Read {
 
     /// The owners that it may still ask.
     #[inline]
-    fn candidates(&self) -> Places {
+    pub(super) fn candidates(&self) -> Places {
         self.terms.reachable & !self.asked & !self.ahead()
     }
 
@@ -486,6 +525,10 @@ impl Read {
         });
         if self.answered() < self.needed() || (self.is_late && self.lacks_payload()) {
             return Step::TimedOut;
+        }
+        let sought = || self.terms.sought & !(self.answered | self.passed_over | self.ahead());
+        if !is_final(!self.has_gap, || sought() == 0) && self.found().is_none() {
+            return Step::Seek(sought());
         }
         match () {
             () if !self.lacks_payload() && !self.is_unmet() => {}

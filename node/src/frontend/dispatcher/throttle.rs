@@ -37,6 +37,9 @@ impl Dispatcher {
                 let level = self.coordinator.beyond_quorum(program, options).unwrap_or(level);
                 self.coordinator.need(key.as_bytes(), level, true)
             }
+            _ if command.operation() == Some(crate::metrics::Operation::Get) => {
+                self.coordinator.need_of_read(key.as_bytes(), level)
+            }
             _ => self.coordinator.need(key.as_bytes(), level, false),
         }
     }

@@ -36,8 +36,8 @@ pub(super) trait Coordination: Sync {
 
     fn reaches_all_owners(&self, key: &Key) -> bool;
 
-    /// Whether an owner may have evicted a value that another one holds.
-    fn cluster_may_evict(&self) -> bool;
+    /// Whether some member is known to have evicted values.
+    fn cluster_evicts(&self) -> bool;
 
     /// Whether one atomic operation that stands for all these needs no quorum.
     fn are_at_one(&self, operations: &[(Operation, Key)], options: &RequestOptions) -> bool;
@@ -98,8 +98,8 @@ impl Coordination for Dispatcher {
         Dispatcher::needs_only_leader(self, command, options)
     }
 
-    fn cluster_may_evict(&self) -> bool {
-        self.coordinator.cluster_may_evict()
+    fn cluster_evicts(&self) -> bool {
+        self.coordinator.cluster_evicts()
     }
 
     fn reaches_all_owners(&self, key: &Key) -> bool {

@@ -90,7 +90,7 @@ impl Coordination for NoCoordinator {
         false
     }
 
-    fn cluster_may_evict(&self) -> bool {
+    fn cluster_evicts(&self) -> bool {
         false
     }
 

@@ -52,7 +52,8 @@ impl Acceptor<'_> {
         }
         let votes = self.local.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
-        let (lanes, promise) = (self.lanes, Promise { votes, copies, ..Promise::default() });
+        let completeness = Some(self.local.completeness(vnode));
+        let (lanes, promise) = (self.lanes, Promise { votes, copies, completeness, ..Promise::default() });
         Ok(lanes.promises(vnode).with_receipts(prepare, promise, |ballot, it| lanes.with_output(ballot, it)))
     }
 

@@ -7,6 +7,7 @@ mod full_nodes;
 // Elsewhere a socket may take a whole reply.
 #[cfg(target_os = "linux")]
 mod large_replies;
+mod late_homes;
 mod namespaces;
 mod nothing_returns;
 mod resident_memory;

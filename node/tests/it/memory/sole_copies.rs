@@ -16,7 +16,7 @@ pub(super) async fn left_on_one_owner(cluster: TestCluster, commands: &str, repl
     cluster
 }
 
-async fn fill_and_evict(cluster: &TestCluster, evicting: &[usize], commands: &str, replies: &str) {
+pub(super) async fn fill_and_evict(cluster: &TestCluster, evicting: &[usize], commands: &str, replies: &str) {
     check_each(cluster, (0, "ALL"), KEYS, commands, replies).await;
     let count = KEYS * replies.split("; ").count();
     eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == count)).await;
@@ -27,7 +27,7 @@ async fn fill_and_evict(cluster: &TestCluster, evicting: &[usize], commands: &st
 }
 
 /// Starts node 3 as a gateway that no announcement reaches: the members dial the returned socket instead.
-async fn start_deaf_gateway(cluster: &mut TestCluster) -> TcpListener {
+pub(super) async fn start_deaf_gateway(cluster: &mut TestCluster) -> TcpListener {
     let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut gateway = prepare(OFTEN).nodes.remove(0);
     gateway.config.seeds.clone_from(&cluster.nodes[0].config.seeds);

@@ -28,8 +28,8 @@ const TIMER_SLACK: Duration = Duration::from_millis(5);
 /// A large value counts as arriving until its stream is silent for so long. TCP may take 200 ms to repeat a lost packet.
 const LULL: Duration = Duration::from_millis(250);
 
-/// In a full cluster, a read waits so long for the home of its key. The miss that it would get otherwise costs a database query.
-const HOME_PATIENCE: Duration = Duration::from_millis(20);
+/// In a full cluster, a read waits so long for the home of its key before it hedges. The other owners lack most keys.
+const HOME_HEDGE: Duration = Duration::from_millis(20);
 
 /// The owner that a read asks next.
 pub(super) struct Choice {
@@ -210,7 +210,7 @@ impl Driver<'_, '_> {
             home(view, self.request.vnode).filter(|it| Some(*it) != view.my_index() && !view.is_slow(*it))?;
         let place = view.owners(self.request.vnode).iter().position(|it| *it == owner)?;
         let (is_prompt, timeout) = match evicts {
-            true => (late.stalled_for([owner].into_iter(), now) < HOME_PATIENCE, Some(HOME_PATIENCE)),
+            true => (late.stalled_for([owner].into_iter(), now) < HOME_HEDGE, Some(HOME_HEDGE)),
             false => (!late.is_late(owner, now), late.timeout(owner)),
         };
         is_prompt.then_some(Choice { place, owner, is_own: false, timeout })

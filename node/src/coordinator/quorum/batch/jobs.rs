@@ -41,7 +41,7 @@ use std::sync::Arc;
 /// What a request does with its key.
 pub(crate) enum Job {
     Get(Elements),
-    /// Reads a value, and hears all living owners before it misses. Any one of them may be alone with it.
+    /// Reads a value. Unless the owners are complete, it hears all before it misses, since any one may be alone with it.
     Search(Elements),
     Exists,
     /// Runs a command that reads this one key.
@@ -75,6 +75,8 @@ pub(super) struct History {
     keeps_expiry: bool,
     /// A change of expiry needs no quorum if it turns out to be an edit. Only the leader's copy counts then.
     pub(super) is_at_one: bool,
+    /// An owner that lacks the key is not known to be complete.
+    pub(super) has_met_gap: bool,
 }
 
 impl Job {
@@ -406,10 +408,8 @@ impl Driver<'_, '_> {
     fn needs_round_for_miss(&self, found: &Found) -> bool {
         let (coordinator, view, vnode) = (self.batch.coordinator, self.view(), self.request.vnode);
         let (owners, answered) = (view.owners(vnode), usize::from(found.answered));
-        if !(found.has_eviction_record || coordinator.cluster_may_evict())
-            || mutant::active("expire_trusts_a_miss")
-        {
-            // A quorum's promise must not depend on the news that owners evict.
+        if !(found.has_gap || coordinator.cluster_evicts()) || mutant::active("expire_trusts_a_miss") {
+            // An owner that was not heard may have the key from a write at ONE.
             return found.version.is_none()
                 && answered < owners.len()
                 && self.request.level.is_quorum(owners.len());

@@ -4,7 +4,8 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the requests on one key in order,
+//! copies, `hedges` chooses whom a read asks and when, `homes` waits for the home before a miss,
+//! `misses` confirms a miss while owners change, `order` keeps the requests on one key in order,
 //! `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
 //! For operators, `delays` notes whom slow requests have waited for, and `trace` each step of one request.
 //!
@@ -16,6 +17,7 @@ mod delays;
 mod edits;
 mod flash;
 mod hedges;
+mod homes;
 mod jobs;
 mod misses;
 mod order;

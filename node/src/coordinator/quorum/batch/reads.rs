@@ -59,12 +59,14 @@ impl Driver<'_, '_> {
         }
         let is_led = self.follow_edit_levels(&mut terms);
         // Where owners evict or writes take less than a quorum, any one owner may be alone with the version that a change has to build on.
-        if matches!(job, Job::Search(_))
-            || (job.builds_on_read()
-                && !is_led
-                && (coordinator.writes_to_minority(view, self.key(), &self.request.options)
-                    || coordinator.cluster_may_evict()))
+        let builds = job.builds_on_read() && !is_led;
+        terms.widens = builds || matches!(job, Job::Search(_));
+        if terms.widens
+            && (self.request.history.has_met_gap
+                || coordinator.cluster_evicts()
+                || (builds && coordinator.writes_to_minority(view, self.key(), &self.request.options)))
         {
+            terms.widens = false;
             terms.also = places_of(owners, |owner| coordinator.replicas.lives(view, owner));
             terms.slow = places_of(owners, |owner| view.is_slow(owner));
         }
@@ -125,6 +127,11 @@ impl Driver<'_, '_> {
                 Step::Wait => return,
                 Step::Ask(among) => self.ask(among, false),
                 Step::Done => return self.conclude_read(),
+                Step::Seek(owners) => {
+                    if !self.seek(owners) {
+                        return;
+                    }
+                }
                 step => return self.take_rare(step),
             }
         }
@@ -383,6 +390,9 @@ impl Driver<'_, '_> {
     #[inline]
     fn count(&mut self, asked: Asked, mut vote: Vote, payload: Payload) {
         self.trace(asked.place, Traced::Voted(&vote));
+        if vote.has_gap() {
+            self.note_gap(vote.completeness);
+        }
         let Stage::Reading(read) = &mut self.request.stage else { return };
         mutants::misread(&mut vote, self.batch.now.millis());
         if read.count(asked.place.into(), &vote, !matches!(payload, Payload::None)) {
@@ -422,7 +432,7 @@ impl Driver<'_, '_> {
             answered: read.answered(),
             is_collection: read.is_collection && version.is_some_and(|it| !it.dead),
             is_agreed: read.mode == Mode::Brief,
-            has_eviction_record: read.has_eviction_record(),
+            has_gap: read.has_gap(),
             forgotten: version.is_none() && read.terms.floor.0.is_some(),
             ..Found::default()
         };

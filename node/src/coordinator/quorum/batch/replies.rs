@@ -21,8 +21,8 @@ pub(in crate::coordinator) struct Found {
     /// All owners that have answered hold it.
     pub is_agreed: bool,
     pub repaired: bool,
-    /// An owner has answered with an eviction record.
-    pub has_eviction_record: bool,
+    /// An owner that lacks the key is not known to be complete.
+    pub has_gap: bool,
     /// Nothing is there, though the caller's session has seen a version: it is settled that it is gone, or it was evicted, or died
     /// with its holders.
     pub forgotten: bool,

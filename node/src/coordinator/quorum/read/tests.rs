@@ -14,7 +14,11 @@ fn entry(tick: u64, expires_at: Option<u64>) -> Entry {
 }
 
 fn nothing() -> Vote {
-    Vote { is_trusted: true, ..Vote::default() }
+    Vote { is_trusted: true, completeness: Some(Completeness::Complete), ..Vote::default() }
+}
+
+fn lacking(completeness: Option<Completeness>) -> Vote {
+    Vote { completeness, ..nothing() }
 }
 
 fn holds(entry: &Entry) -> Vote {
@@ -71,6 +75,65 @@ fn a_miss_at_one_is_checked_once() {
     assert_eq!(one(&[holds(&Entry::tombstone(tag(1)))]), (Step::Done, 1));
     let (mut read, step) = run(at(Consistency::One), Mode::Brief, &[nothing()]);
     assert_eq!((step, read.slow(), read.next(NOW)), (Step::Wait, 0, Step::Done));
+}
+
+#[test]
+fn a_miss_needs_the_home_unless_its_owners_are_complete() {
+    let home = 0b100;
+    let recorded = Vote { evicted: Some(tag(1)), ..nothing() };
+    for level in [Consistency::One, Consistency::Quorum] {
+        let terms = Terms { sought: home, ..at(level) };
+        assert_eq!(end(terms, Mode::Brief, &[nothing(); 2]), (Step::Done, 2));
+        for gap in [
+            lacking(Some(Completeness::Evicted)),
+            lacking(Some(Completeness::Declined)),
+            lacking(None),
+            recorded,
+        ] {
+            let (mut read, step) = run(terms, Mode::Brief, &[nothing(), gap]);
+            assert_eq!(step, Step::Seek(home));
+            read.ask(2, false);
+            assert_eq!((read.slow(), read.next(NOW)), (0, Step::Seek(home)), "hedging does not end the wait");
+            let mut without = read.clone();
+            without.pass_over(home);
+            read.count(2, &gap, false);
+            assert_eq!([read.next(NOW), without.next(NOW)], [Step::Done; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_hit_or_a_tombstone_needs_no_home() {
+    let (terms, gap) =
+        (Terms { sought: 0b100, ..at(Consistency::One) }, lacking(Some(Completeness::Evicted)));
+    for held in [value(1), holds(&Entry::tombstone(tag(1)))] {
+        assert_eq!(end(terms, Mode::Brief, &[gap, held]), (Step::Done, 2));
+    }
+}
+
+#[test]
+fn the_miss_of_an_owner_that_has_declined_keys_is_never_believed() {
+    let terms = Terms { believed: 0b111, sought: 0b001, ..at(Consistency::One) };
+    let asked = |first| end(terms, Mode::Brief, &[lacking(Some(first)), value(1)]).1;
+    assert_eq!([Completeness::Evicted, Completeness::Declined].map(asked), [1, 2]);
+}
+
+#[test]
+fn a_search_begins_again_once_an_owner_is_not_complete() {
+    let search = |votes: &[Vote]| end(Terms { widens: true, ..at(Consistency::One) }, Mode::Brief, votes);
+    assert_eq!(search(&[nothing(); 2]), (Step::Done, 2));
+    assert_eq!(search(&[lacking(None)]), (Step::Again(Mode::Brief), 1));
+}
+
+#[test]
+fn only_the_last_check_of_a_miss_is_dispensable() {
+    let dispensable = |owners, votes: &[Vote]| {
+        run(Terms::new(Consistency::One, owners), Mode::Brief, votes).0.dispensable()
+    };
+    assert_eq!(
+        [dispensable(2, &[nothing()]), dispensable(3, &[nothing()]), dispensable(1, &[])],
+        [0b10, 0, 0]
+    );
 }
 
 #[test]

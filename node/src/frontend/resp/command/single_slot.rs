@@ -42,10 +42,10 @@ pub(super) fn lead(
     if !row.runs_in_programs() || session.with_outcome {
         return Ok(false);
     }
-    // A leader lists its own copies, and other owners may hold what it has evicted.
+    // A leader that has evicted values hands a listing back, so the news saves a round.
     let names_keys = plan.lists_keys();
     if (row.has(LISTS) && is_strict(frontend, session))
-        || (names_keys && frontend.coordination().cluster_may_evict())
+        || (names_keys && frontend.coordination().cluster_evicts())
     {
         return Ok(false);
     }

@@ -334,12 +334,12 @@ impl QuorumBatch<'_> {
     fn need(&self) -> Need {
         let requests = &self.requests;
         let each = (0..requests.len()).map(|number| {
-            let is_atomic = requests.kind(number).operation() == Operation::Atomic;
-            self.dispatcher.coordinator.need(
-                requests.key(number).as_bytes(),
-                requests.level(number),
-                is_atomic,
-            )
+            let (coordinator, key, level) =
+                (&self.dispatcher.coordinator, requests.key(number), requests.level(number));
+            match requests.kind(number).operation() {
+                Operation::Get => coordinator.need_of_read(key.as_bytes(), level),
+                operation => coordinator.need(key.as_bytes(), level, operation == Operation::Atomic),
+            }
         });
         each.max().unwrap_or_default()
     }

@@ -1,0 +1,12 @@
+//! What an owner says of its copy of a vnode, together with an answer that lacks a key.
+
+/// Whether an owner holds all values of a vnode that have reached it. Protocol 5 does not tell, so answers have an `Option` of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Completeness {
+    /// It does. What it lacks is gone, or has not reached it yet.
+    Complete,
+    /// It has had no room for keys that may not be evicted. A quorum holds those.
+    Declined,
+    /// It has evicted values, so another owner may be alone with any key. It may have declined keys, too.
+    Evicted,
+}

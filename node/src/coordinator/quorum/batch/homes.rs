@@ -1,0 +1,110 @@
+//! Hears the owners that may be alone with a key, before a read reports a miss that is not [final](crate::coordinator::finality).
+//!
+//! This comes after all hedges, so a key with another copy never waits here.
+
+use super::{Driver, Stage};
+use crate::{
+    coordinator::{
+        finality::{Delay, patience},
+        quorum::{Places, each_place, first_places, places_of, read::Mode},
+    },
+    replica::owners::home,
+};
+use shoal_peer::Completeness;
+use std::time::Duration;
+
+/// How often a read looks whether the first link to an owner stands.
+const DIAL_PAUSE: Duration = Duration::from_millis(10);
+
+impl Driver<'_, '_> {
+    /// Notes that an owner lacks the key, and is not known to be complete.
+    pub(super) fn note_gap(&mut self, completeness: Option<Completeness>) {
+        if completeness == Some(Completeness::Evicted) {
+            self.batch.coordinator.replicas.local.vnodes.popularity.note_eviction();
+        }
+        self.request.history.has_met_gap = true;
+        let sought = self.sole_holders();
+        if let Stage::Reading(read) = &mut self.request.stage {
+            read.terms.sought = sought;
+        }
+    }
+
+    /// The owners that may be alone with its key. Those before the home keep their cold keys while they catch up, and right after this
+    /// node's start gossip believes none of them.
+    fn sole_holders(&self) -> Places {
+        let (view, vnode) = (self.view(), self.request.vnode);
+        let owners = view.owners(vnode);
+        match &self.request.stage {
+            // A write needs no value for its tag, and the leader checks a change of expiry at ONE.
+            _ if self.request.job.reads_for_tag() || self.request.history.is_at_one => 0,
+            Stage::Reading(read) if read.terms.also != 0 => first_places(owners.len()),
+            _ => {
+                let home = home(view, vnode).and_then(|home| owners.iter().position(|it| *it == home));
+                first_places(home.map_or(owners.len(), |place| place + 1))
+            }
+        }
+    }
+
+    /// Asks one of the `sought` owners, or gives them all up. False if the read has to wait instead.
+    pub(super) fn seek(&mut self, sought: Places) -> bool {
+        let Stage::Reading(read) = &self.request.stage else { return false };
+        let (unasked, unheard, mode) = (sought & read.candidates(), sought & read.unheard(), read.mode);
+        let unlinked = sought & !read.terms.reachable;
+        if let Some(place) = each_place(unasked).find(|place| !self.patience_with(*place, mode).is_zero()) {
+            self.ask(1 << place, false);
+            return true;
+        }
+        let left = each_place(unheard).map(|place| self.patience_with(place, mode)).max().unwrap_or_default();
+        if !left.is_zero() {
+            if self.request.wake <= self.batch.elapsed || self.batch.elapsed + left < self.request.wake {
+                self.wake_after(left);
+            }
+            return false;
+        }
+        if self.awaits_first_link(unlinked) {
+            self.enter(Stage::Paused(None));
+            self.wake_after(DIAL_PAUSE);
+            return false;
+        }
+        self.give_up(sought);
+        true
+    }
+
+    /// How much longer it waits for the owner at `place`.
+    fn patience_with(&self, place: usize, mode: Mode) -> Duration {
+        let (vnode, now) = (self.request.vnode, self.batch.began + self.batch.elapsed);
+        let owner = self.view().owners(vnode)[place];
+        let delay = self.links().to(owner).map(|links| links.of(vnode)).map(|link| Delay {
+            // Only batches make a link overdue, but a call that waits by design makes it silent, too.
+            silence: if mode == Mode::Brief && link.takes_reads() {
+                link.overdue(now)
+            } else {
+                link.silence(now)
+            },
+            lag: if self.view().is_slow(owner) { link.last_delay() } else { Duration::ZERO },
+        });
+        patience(delay.unwrap_or_default(), self.batch.elapsed, self.request.timeout)
+    }
+
+    /// Whether it has time for one of the `unlinked` owners, which this node has just begun to dial or has reached meanwhile.
+    fn awaits_first_link(&self, unlinked: Places) -> bool {
+        let (view, peers) = (self.view(), &self.batch.coordinator.replicas.peers);
+        let mut nodes =
+            each_place(unlinked).map(|it| &view.member(view.owners(self.request.vnode)[it]).node_id);
+        patience(Delay::default(), self.batch.elapsed, self.request.timeout) > DIAL_PAUSE
+            && nodes.any(|node| peers.is_new(node) || peers.is_up(node))
+    }
+
+    /// Lets the read end without the `sought` owners, and counts its miss if the home is among them.
+    fn give_up(&mut self, sought: Places) {
+        let (view, vnode, local) = (self.view(), self.request.vnode, &self.batch.coordinator.replicas.local);
+        let is_sought = |home: &u16| sought & places_of(view.owners(vnode), |it| it == *home) != 0;
+        // Beside 0.1.5 no miss is final, although a cluster with room has no cold keys.
+        if let Some(home) = home(view, vnode).filter(|it| is_sought(it) && local.cluster_evicts()) {
+            local.vnodes.misses.note_without_home(&view.member(home).node_id);
+        }
+        if let Stage::Reading(read) = &mut self.request.stage {
+            read.pass_over(sought);
+        }
+    }
+}
