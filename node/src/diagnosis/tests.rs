@@ -136,7 +136,7 @@ fn what_a_node_reads_off_itself_is_a_cause() {
     use shoal_proto::types::RegionStatus;
     type Fault = fn(&mut Readings);
     const DAY: Duration = Duration::from_secs(24 * 3600);
-    let cases: [(Fault, &str); 21] = [
+    let cases: [(Fault, &str); 23] = [
         (|_| (), "OK"),
         (|it| it.certificate_left = Some(Duration::ZERO), "DEGRADED certificate_expired n1"),
         (|it| it.certificate_left = Some(13 * DAY), "OK certificate_expires n1"),

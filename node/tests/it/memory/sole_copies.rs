@@ -10,7 +10,7 @@ use shoal_proto::types::{Database, Vnode};
 use std::{collections::BTreeSet, net::TcpListener};
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
-pub(super) async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
+async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
     let cluster = start(cluster).await;
     fill_and_evict(&cluster, &[0, 1], commands, replies).await;
     cluster

@@ -27,8 +27,17 @@ impl Driver<'_, '_> {
     #[inline]
     pub(super) fn begin_read(&mut self) {
         // A new tag has to lie above the watermarks, and other regions are compared by whole entries.
-        let is_detailed = self.request.job.reads_for_tag() || self.reads_regions();
+        let is_detailed = self.request.job.reads_for_tag() || self.reads_regions() || self.expects_gaps();
         self.read(if is_detailed { Mode::Detailed } else { Mode::Brief });
+    }
+
+    /// Whether it searches a full cache for a quorum, where owners mostly differ. A second attempt would be a second hit, and make the
+    /// key popular. The second copies of a backup's keys would then displace those that it has not read yet.
+    #[inline]
+    fn expects_gaps(&self) -> bool {
+        matches!(self.request.job, Job::Search(_))
+            && self.read_level() != Consistency::One
+            && self.batch.coordinator.cluster_evicts()
     }
 
     /// Begins an attempt.
