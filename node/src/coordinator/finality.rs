@@ -9,7 +9,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_millis(350);
 
 /// Whether a key that no answer has shown is missing. It is if the owners that have answered `are_complete`. Otherwise the request must
-/// have heard all that may be alone with the key: the home for a plain read, and every owner for a request that acts on the miss.
+/// have heard all that may be alone with the key: the home for a plain read at ONE, and else every owner.
 #[inline]
 pub(super) fn is_final(are_complete: bool, has_heard_all: impl FnOnce() -> bool) -> bool {
     are_complete || has_heard_all()

@@ -117,11 +117,14 @@ impl Coordinator {
         Need::of(&self.cluster.glance(), key, level, is_atomic)
     }
 
-    /// The same for a read. In a full cache it may wait for the home of its key.
+    /// The same for a read. In a full cache its miss waits for the home, and above ONE for all owners.
     pub(crate) fn need_of_read(&self, key: &[u8], level: Consistency) -> Need {
         let view = self.cluster.glance();
-        let home = view.vnode_of(key).and_then(|vnode| crate::replica::owners::home(&view, vnode));
-        match self.cluster_evicts() && home.is_some_and(|it| view.is_slow(it)) {
+        let awaits_slow = |vnode| match level {
+            Consistency::One => crate::replica::owners::home(&view, vnode).is_some_and(|it| view.is_slow(it)),
+            _ => view.owners(vnode).iter().any(|it| view.is_slow(*it)),
+        };
+        match self.cluster_evicts() && view.vnode_of(key).is_some_and(awaits_slow) {
             true => Need::SlowOwner,
             false => Need::of(&view, key, level, false),
         }

@@ -10,7 +10,7 @@ use shoal_proto::types::{Database, Vnode};
 use std::{collections::BTreeSet, net::TcpListener};
 
 /// Runs `commands`, and leaves their keys on node 2 alone. The others have no trace of them.
-async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
+pub(super) async fn left_on_one_owner(cluster: TestCluster, commands: &str, replies: &str) -> TestCluster {
     let cluster = start(cluster).await;
     fill_and_evict(&cluster, &[0, 1], commands, replies).await;
     cluster
@@ -129,6 +129,12 @@ async fn a_node_that_starts_finds_them_without_an_announcement() {
     let mut cluster = left_on_one_owner(prepare(OFTEN), "SET source# v", "OK").await;
     let _deaf = start_deaf_gateway(&mut cluster).await;
     check_each(&cluster, (3, "ONE"), KEYS, "COPY source# copy#", "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reads_at_quorum_find_them_whoever_is_their_home() {
+    let cluster = left_on_one_owner(prepare(OFTEN), "SET sole# v", "OK").await;
+    check_each(&cluster, (0, "QUORUM"), KEYS, "GET sole#", "v").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

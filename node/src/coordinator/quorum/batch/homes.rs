@@ -29,15 +29,15 @@ impl Driver<'_, '_> {
         }
     }
 
-    /// The owners that may be alone with its key. Those before the home keep their cold keys while they catch up, and right after this
-    /// node's start gossip believes none of them.
+    /// The owners that may be alone with its key. A plain read at ONE does not look beyond the home. The owners before the home keep
+    /// their cold keys while they catch up, and right after this node's start gossip believes none of them.
     fn sole_holders(&self) -> Places {
         let (view, vnode) = (self.view(), self.request.vnode);
         let owners = view.owners(vnode);
         match &self.request.stage {
             // A write needs no value for its tag, and the leader checks a change of expiry at ONE.
             _ if self.request.job.reads_for_tag() || self.request.history.is_at_one => 0,
-            Stage::Reading(read) if read.terms.also != 0 => first_places(owners.len()),
+            Stage::Reading(read) if read.compares() => first_places(owners.len()),
             _ => {
                 let home = home(view, vnode).and_then(|home| owners.iter().position(|it| *it == home));
                 first_places(home.map_or(owners.len(), |place| place + 1))
