@@ -5,8 +5,8 @@
 #[doc(hidden)]
 pub use shoal_store::{Codec, FlashConfig, FlashDevice, FlashFile};
 pub(crate) use shoal_store::{
-    Compressed, Compression, FlashState, Footprint, Held, Hits, Holders, InDoubt, List, Loads, Purpose,
-    Refetch, Restore, Role, RoomSince, SavedPage, Scanned, Sight, Stub, Wanted,
+    Compressed, Compression, FlashState, Footprint, Heir, Held, Hits, Holders, InDoubt, List, Loads, Purpose,
+    Recency, Refetch, Restore, Role, RoomSince, SavedPage, Scanned, Sight, Stub, Wanted,
 };
 pub use shoal_store::{
     Digest, EvictedFor, EvictionPolicy, Found, Listener, MemoryPolicy, PutOutcome, Refused, Seen, Store,

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     metrics::Metrics,
     mutant,
-    replica::{PageWindow, Replicas},
+    replica::{PageWindow, Recency, Replicas},
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::message::{Changes, Entries};
@@ -141,7 +141,7 @@ impl Copying<'_> {
             let Entries { entries, uses, next, is_whole } =
                 self.sources.entries(source, vnode, after).await?;
             awaited.count(&replicas.local, vnode, &source.node, &entries);
-            self.store(&entries, &uses).await?;
+            self.store(source, &entries, &uses).await?;
             drop(admitted);
             after = next;
             if after.is_none() && (is_whole || mutant::active("copy_trusts_gaps")) {
@@ -205,7 +205,7 @@ impl Copying<'_> {
             if let Some(room) = room {
                 self.done.refused += room.admit(&replicas.local, &mut entries);
             }
-            self.store(&entries, &[]).await?;
+            self.store(source, &entries, &[]).await?;
             if entries.len() < asked.len() && room.is_none() {
                 // The source has evicted the others since it listed them. Older values must not outlive them.
                 let sent = BTreeSet::from_iter(entries.iter().map(|(key, _)| replicas.local.store.hash(key)));
@@ -217,13 +217,27 @@ impl Copying<'_> {
         wanted.is_empty().then_some(())
     }
 
-    async fn store(&mut self, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {
+    /// The recency of each entry. Where the source tells none, it follows from the change tag and the `uses` of its page.
+    async fn recencies(&self, source: &Source, entries: &[(Key, Entry)], uses: &[u8]) -> Vec<Recency> {
+        // An owner that votes fetches only recent changes, and a leader waits for them.
+        let asks = self.rebuild.replicas.local.store.goes_by_use()
+            && self.done.base != Base::Voting
+            && entries.iter().any(|(_, entry)| entry.value().is_some());
+        let told =
+            if asks { self.sources.recencies(source, self.done.vnode, entries).await } else { Vec::new() };
+        let untold = |place| Recency { uses: uses.get(place).copied().unwrap_or(0), last_use: None };
+        let recency = |place| told.get(place).copied().unwrap_or_else(|| untold(place));
+        entries.iter().enumerate().map(|(place, (_, entry))| recency(place).or_since(&entry.rank())).collect()
+    }
+
+    async fn store(&mut self, source: &Source, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {
         let Shared { window, replicas, metrics, .. } = self.rebuild;
+        let recencies = self.recencies(source, entries, uses).await;
         replicas.local.store.await_flash().await;
         self.is_current().then_some(())?;
         window.count(bytes_of(entries));
         metrics.rebuild_entries.inc_by(entries.len() as u64);
-        self.done.refused += replicas.local.repair_target().take_over_page(entries, uses);
+        self.done.refused += replicas.local.repair_target().take_over_page(entries, &recencies);
         Some(())
     }
 

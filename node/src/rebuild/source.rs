@@ -3,9 +3,9 @@
 use super::{ANSWER, CoOwner};
 use crate::{
     limits,
-    replica::{Done, Nearby, Need, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    replica::{Done, Nearby, Need, Recency, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
-use shoal_peer::message::{Call, Changes, Entries, GetEntries, ListChanges, PeerError, Walk};
+use shoal_peer::message::{Call, Changes, Entries, GetEntries, GetRecencies, ListChanges, PeerError, Walk};
 use shoal_proto::types::{
     EditBallot, Entry, Fence, Key, Listed, Listing, NodeId, Prepare, Promise, PullCursor, RebuildPage,
     ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
@@ -105,6 +105,19 @@ impl Sources<'_> {
         let ReplicaAnswer::Fetched { mut entries, answered } = answer else { return None };
         self.fill(source, &mut entries).await?;
         Some((entries, answered as usize))
+    }
+
+    /// How much and how lately the source has used each of these entries. It is empty if the source does not tell.
+    pub(super) async fn recencies(
+        self,
+        source: &Source,
+        vnode: Vnode,
+        entries: &[(Key, Entry)],
+    ) -> Vec<Recency> {
+        let (local, view) = (&self.0.local, self.0.local.cluster.view());
+        let hashes = entries.iter().map(|(key, _)| local.hash(&view, key)).collect();
+        let told = self.0.peers.ask(&source.node, GetRecencies { vnode, hashes }, ANSWER).await;
+        told.unwrap_or_default().into_iter().map(|(uses, last_use)| Recency { uses, last_use }).collect()
     }
 
     /// What the source knows of the vnode's last transaction.

@@ -4,6 +4,7 @@ use super::{
     Job, Rebuild, copy,
     source::{Source, Sources},
 };
+use crate::replica::Recency;
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{NodeId, Vnode};
@@ -49,8 +50,11 @@ impl Rebuild {
             after = page.next;
             // A source that keeps no counts has no most used keys.
             let has_counts = page.uses.len() == page.entries.len();
+            // They count as new: as a sample of the times of last use they would mislead the store.
+            let recencies =
+                Vec::from_iter(page.uses.iter().map(|uses| Recency { uses: *uses, last_use: None }));
             if !has_counts
-                || local.repair_target().take_over_page(&page.entries, &page.uses) > 0
+                || local.repair_target().take_over_page(&page.entries, &recencies) > 0
                 || after.is_none()
             {
                 return Some(source.node.clone());

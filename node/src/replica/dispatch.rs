@@ -214,6 +214,7 @@ impl LocalReplica {
                 self.acceptor().release(call);
                 Reply::Resign(())
             }
+            Request::GetRecencies(call) => Reply::GetRecencies(self.repair_source().recencies(call)),
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),

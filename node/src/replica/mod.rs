@@ -54,7 +54,7 @@ mod starts;
 mod transfer;
 mod vnodes;
 
-pub(crate) use crate::store::{Found, Role};
+pub(crate) use crate::store::{Found, Recency, Role};
 pub(crate) use batch::{OnFlash, Wanted};
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};

@@ -1,7 +1,7 @@
 //! The compressed strings in a snapshot.
 
 use super::SnapshotError;
-use crate::store::{Compressed, Restore};
+use crate::store::{Compressed, Recency, Restore};
 use bytes::Bytes;
 use prost::Message;
 use shoal_proto::{
@@ -49,14 +49,21 @@ pub(super) fn save(strings: Vec<Compressed>) -> Vec<u8> {
 }
 
 /// Takes the strings that follow `page`. Returns how many there were.
-pub(super) fn load(page: &[u8], vnode: Vnode, restore: &Restore<'_>) -> Result<u64, SnapshotError> {
+pub(super) fn load(
+    page: &[u8],
+    vnode: Vnode,
+    restore: &Restore<'_>,
+    recencies: impl Iterator<Item = Recency>,
+) -> Result<u64, SnapshotError> {
     let strings = PageAppendix::decode(page)?.strings;
     let count = strings.len() as u64;
-    for SavedString { key, version, summary, bytes, is_quorum } in strings {
+    for (SavedString { key, version, summary, bytes, is_quorum }, recency) in
+        strings.into_iter().zip(recencies)
+    {
         let key = Key::new(key).map_err(|_| SnapshotError::Damaged)?;
         let is_quorum = is_quorum.unwrap_or(true);
         let string = Compressed { key, rank: version.try_into()?, summary, bytes, is_quorum };
-        restore.put_compressed(vnode, string).ok_or(SnapshotError::Damaged)?;
+        restore.put_compressed(vnode, string, recency).ok_or(SnapshotError::Damaged)?;
     }
     Ok(count)
 }

@@ -14,8 +14,7 @@
 //! **Rejected:** snapshots as a last resort after a loss, which need rules for which old copy to believe. Accepting parts of a
 //! damaged snapshot, which needs a generation per vnode.
 //!
-//! **Cost:** a crash leaves no snapshot. The node serves nothing while it writes or reads the file, and forgets how often values
-//! were used.
+//! **Cost:** a crash leaves no snapshot. The node serves nothing while it writes or reads the file.
 //!
 //! A second signal during the stop loses the snapshot. If only flash cannot be synced, the snapshot is valid, and unreadable
 //! values are evicted. A start refuses a snapshot whose spared keys exceed `max_memory` by more than a quarter. A damaged
@@ -24,6 +23,7 @@
 mod compressed;
 mod doubts;
 mod flash;
+mod recency;
 mod room;
 mod threads;
 
@@ -203,7 +203,9 @@ fn save_vnode(
         let stubs = flash::fill_page(&mut filled, held, released, &replica.store);
         // An older release reads all others.
         let long = take_out(filled.entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
-        write(filled, &[stubs, compressed::save(compressed)], long)?;
+        let keys = compressed.iter().map(|it| &it.key).chain(filled.entries.iter().map(|(key, _)| key));
+        let recencies = recency::save(&replica.store, vnode, keys);
+        write(filled, &[stubs, compressed::save(compressed), recencies], long)?;
         after = next;
         if after.is_none() {
             break;
@@ -348,12 +350,13 @@ impl Filling<'_> {
             entries += stubs;
             self.lost.fetch_add(stubs, Relaxed);
         }
+        let mut recencies = recency::load(bytes)?;
         if self.has_compressed {
-            entries += compressed::load(bytes, page.vnode, &self.restore)?;
+            entries += compressed::load(bytes, page.vnode, &self.restore, &mut recencies)?;
         }
         self.entries.fetch_add(entries, Relaxed);
-        for (key, entry) in page.entries {
-            self.restore.put(page.vnode, &key, entry);
+        for ((key, entry), recency) in page.entries.into_iter().zip(recencies) {
+            self.restore.put(page.vnode, &key, entry, recency);
         }
         for eviction_record in page.ghosts {
             self.store.put_eviction_record(

@@ -10,6 +10,7 @@ mod spared;
 mod values;
 
 use super::{
+    Recency,
     arena::{Arena, Loc},
     body::{Body, Form, Shelf},
     class::{self, Class},
@@ -17,7 +18,7 @@ use super::{
     index::{Index, Spot},
     links::{Chain, Ends},
     list::last_change,
-    order::{CHAINS, GUARDED, LISTS, Order, STUBS, TOMBSTONES},
+    order::{CHAINS, GUARDED, INHERITED, LISTS, Order, STUBS, TOMBSTONES},
     policy::SPARED,
     record::{
         self, Fields, Kind,
@@ -44,12 +45,14 @@ pub(super) struct New<'a> {
     pub(super) is_spared: bool,
     /// Other owners keep such a value when memory is short.
     pub(super) is_extra: bool,
+    /// What the source of a rebuild, or a snapshot, has told of its use.
+    pub(super) recency: Option<Recency>,
 }
 
 impl<'a> New<'a> {
     /// A tombstone or an eviction record.
     pub(super) fn without_value(hash: u64, fields: Fields, key: &'a [u8]) -> Self {
-        Self { hash, fields, key, body: None, is_spared: false, is_extra: false }
+        Self { hash, fields, key, body: None, is_spared: false, is_extra: false, recency: None }
     }
 
     #[inline]
@@ -179,6 +182,35 @@ impl Entries {
         if self.all.count == 0 {
             self.basis.begin_at(now);
         }
+        self.order.note_time(now);
+    }
+
+    /// Tells the time of a read.
+    #[inline]
+    pub(super) fn note_read(&mut self, now: UnixMillis) {
+        self.order.note_time(now);
+    }
+
+    /// The latest that it was told.
+    pub(super) fn time(&self) -> UnixMillis {
+        self.order.time()
+    }
+
+    /// When a value was last used, at the earliest.
+    pub(super) fn last_use(&self, at: Loc) -> UnixMillis {
+        self.rank(at).stamp().millis().max(self.order.used_since(self.head(at)).unwrap_or_default())
+    }
+
+    /// See [`Order::inherited_rank`].
+    pub(super) fn inherited_rank(&self, at: Loc) -> Option<u64> {
+        self.order.inherited_rank(self.head(at))
+    }
+
+    /// The inherited value of the lowest rank, unless that is above the rank of the policy's `other` victim.
+    #[inline]
+    pub(super) fn inherited_below(&self, other: impl FnOnce() -> Option<u64>) -> Option<Loc> {
+        let at = (self.sums[INHERITED].count > 0).then(|| self.last(INHERITED))??;
+        other().is_none_or(|other| self.inherited_rank(at) <= Some(other)).then_some(at)
     }
 
     /// The entry's first slot, which begins with its header.
@@ -303,12 +335,19 @@ impl Entries {
         Shape { is_short: false, is_cut, len: len + if is_cut { Loc::BYTES } else { 0 } }
     }
 
-    /// Stores an entry that is not there, as the first of `list`; `None` when there is no room to be had at all.
-    pub(super) fn insert(&mut self, new: &New<'_>, list: usize) -> Option<Loc> {
+    /// Stores an entry that is not there, as the first of `list`, or by its `rank` among the inherited ones. `None` when there is no room
+    /// to be had at all.
+    pub(super) fn insert(&mut self, new: &New<'_>, list: usize, rank: Option<u64>) -> Option<Loc> {
         let at = self.write(new, self.shape(new, None))?;
         self.index.insert(new.fields.vnode, new.hash, at);
         self.index.note_change(new.fields.vnode, last_change(&new.fields.rank()));
-        self.push_first(at, list);
+        match rank {
+            Some(rank) => {
+                self.order.inherit(&mut self.arena, &mut self.ends, at, rank);
+                self.count_listed(at, INHERITED);
+            }
+            None => self.push_first(at, list),
+        }
         self.count_spared(at, new.fields.vnode, u64::wrapping_add);
         Some(at)
     }
@@ -516,6 +555,11 @@ impl Entries {
 
     fn push_first(&mut self, at: Loc, list: usize) {
         self.order.push_first(&mut self.arena, &mut self.ends, list, at, self.sums[list].count);
+        self.count_listed(at, list);
+    }
+
+    #[inline]
+    fn count_listed(&mut self, at: Loc, list: usize) {
         let weight = self.weight(at);
         for sum in [&mut self.sums[list], &mut self.all] {
             sum.count += 1;

@@ -5,12 +5,19 @@
 //! it last moved. When it reaches the end of the list, it moves to the chain of its last use.
 //!
 //! Only a value's first hit in a turn updates the sketch.
+//!
+//! Each turn knows when it began, which tells another store about when a value was last used. That one keeps the value in the
+//! list of [`inherited`] ones.
+
+mod inherited;
 
 use super::{
     arena::{Arena, Loc},
     links::{Chain, Ends},
     record,
 };
+use inherited::Ranks;
+use shoal_proto::types::UnixMillis;
 
 /// Lists that order entries for eviction.
 pub(super) const LISTS: usize = 10;
@@ -22,6 +29,11 @@ pub(super) const STUBS: usize = TOMBSTONES + 1;
 pub(super) const GUARDED: usize = STUBS + 1;
 /// The lists by use; in the others a header's byte of use is free for the policy.
 pub(super) const BY_USE: usize = 4;
+/// Under the policies that have it: the values from a rebuild or a snapshot that were not used since. It takes the chains of a list by
+/// use, and a value's byte of use names its chain.
+pub(super) const INHERITED: usize = 2;
+/// The rank of such a value is the time of its last use. A policy may add this to the ranks of those that are to go last.
+pub(super) const HIGH_RANK: u64 = 1 << 63;
 /// Chains behind all lists.
 pub(super) const CHAINS: usize = BY_USE * KEPT as usize + LISTS - BY_USE;
 
@@ -48,6 +60,10 @@ impl Turns {
         self.now.wrapping_sub(self.oldest) % NUMBERS
     }
 
+    fn keeps(self, turn: u8) -> bool {
+        turn == self.oldest || self.is_later(turn)
+    }
+
     /// Whether `turn` came after the oldest; a turn that is not kept did not.
     fn is_later(self, turn: u8) -> bool {
         let since = turn.wrapping_sub(self.oldest) % NUMBERS;
@@ -58,15 +74,62 @@ impl Turns {
 /// All lists.
 pub(super) struct Order {
     turns: [Turns; BY_USE],
+    /// That of the last read or write.
+    time: UnixMillis,
+    /// When the turn of each chain began.
+    began: [UnixMillis; BY_USE * KEPT as usize],
+    /// `None` until it has inherited a value.
+    ranks: Option<Ranks>,
 }
 
 impl Order {
     pub(super) fn new() -> Self {
-        Self { turns: [Turns::default(); BY_USE] }
+        let (time, began) = (UnixMillis(0), [UnixMillis(0); _]);
+        Self { turns: [Turns::default(); BY_USE], time, began, ranks: None }
+    }
+
+    #[inline]
+    pub(super) fn note_time(&mut self, now: UnixMillis) {
+        // Threads share a cache line as long as none writes it.
+        if self.time < now {
+            self.time = now;
+        }
+    }
+
+    pub(super) fn time(&self) -> UnixMillis {
+        self.time
+    }
+
+    /// Adds an entry that is in no list to the inherited ones.
+    pub(super) fn inherit(&mut self, arena: &mut Arena, ends: &mut Ends, at: Loc, rank: u64) {
+        let ranks = self.ranks.get_or_insert_with(Ranks::new);
+        let number = ranks.chain_for(rank, |number| ends.last(chain(INHERITED, number)).is_none());
+        record::set_list(arena.slot_mut(at), INHERITED);
+        record::set_uses(arena.slot_mut(at), number);
+        ends.push_first(arena, Chain::Order, chain(INHERITED, number), at);
+    }
+
+    /// About the rank of the value with this header, if it is inherited.
+    pub(super) fn inherited_rank(&self, head: &[u8]) -> Option<u64> {
+        Some(self.ranks_of(record::list(head))?.lowest(record::uses(head)))
+    }
+
+    /// A time since which the value with this header was used, if its list knows one.
+    pub(super) fn used_since(&self, head: &[u8]) -> Option<UnixMillis> {
+        let (list, turn) = (record::list(head), record::uses(head));
+        match self.inherited_rank(head) {
+            Some(rank) => Some(UnixMillis(rank % HIGH_RANK)),
+            None => self.turns.get(list)?.keeps(turn).then(|| self.began[chain(list, turn)]),
+        }
+    }
+
+    fn ranks_of(&self, list: usize) -> Option<&Ranks> {
+        (list == INHERITED).then_some(self.ranks.as_ref())?
     }
 
     /// Makes an entry that is in no list the first of one that has `len` others.
     pub(super) fn push_first(&mut self, arena: &mut Arena, ends: &mut Ends, list: usize, at: Loc, len: u64) {
+        debug_assert!(self.ranks_of(list).is_none(), "an inherited value needs a rank");
         record::set_list(arena.slot_mut(at), list);
         let chain = self.newest(list);
         ends.push_first(arena, Chain::Order, chain, at);
@@ -144,9 +207,10 @@ impl Order {
     }
 
     /// The chains behind a list, oldest first.
-    fn chains(&self, list: usize) -> impl Iterator<Item = usize> + use<> {
-        let turns = if list < BY_USE { self.turns[list] } else { Turns::default() };
-        (0..=turns.kept()).map(move |n| chain(list, turns.oldest.wrapping_add(n)))
+    fn chains(&self, list: usize) -> impl Iterator<Item = usize> {
+        let (turns, ranks) = (self.turns.get(list).copied().unwrap_or_default(), self.ranks_of(list));
+        let count = if ranks.is_some() { KEPT } else { turns.kept() + 1 };
+        (0..count).map(move |n| chain(list, ranks.map_or(turns.oldest.wrapping_add(n), |it| it.chain_at(n))))
     }
 
     fn newest(&self, list: usize) -> usize {
@@ -161,6 +225,7 @@ impl Order {
             return;
         }
         *turns = Turns { now: (turns.now + 1) % NUMBERS, moves: 0, ..*turns };
+        self.began[chain(list, turns.now)] = self.time;
         if turns.kept() == KEPT {
             let oldest = turns.oldest;
             turns.oldest = (oldest + 1) % NUMBERS;

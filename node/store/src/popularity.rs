@@ -36,10 +36,4 @@ impl Store {
         let hash = self.hash_of(key);
         self.lock_shard(hash).last_read(hash)
     }
-
-    /// Raises the use count of the key with this hash to that of another owner.
-    #[doc(hidden)]
-    pub fn inherit_uses(&self, hash: u64, uses: u32) {
-        self.lock_shard(hash).inherit_uses(hash, uses);
-    }
 }

@@ -13,6 +13,7 @@ mod listing;
 mod locks;
 mod losses;
 mod reads;
+mod recency;
 mod refetch;
 mod renewal;
 mod seen;
@@ -26,7 +27,7 @@ pub(super) use cooling::Due;
 pub use seen::{Seen, Sight};
 
 use super::{
-    Agreement, Found, Holders, MemoryPolicy, Purpose, PutOutcome, Role, TierStats,
+    Agreement, Found, Holders, MemoryPolicy, Purpose, PutOutcome, Recency, Role, TierStats,
     agenda::Moment,
     arena::Loc,
     body::{Body, Form},
@@ -40,7 +41,7 @@ use super::{
     index::Index,
     listener::Listening,
     losses::Losses,
-    order::{GUARDED, STUBS, TOMBSTONES},
+    order::{GUARDED, INHERITED, STUBS, TOMBSTONES},
     policy::{
         FirstReads, Policy, SPARED, Spared,
         steering::{Sample, Uses},
@@ -224,14 +225,27 @@ impl Shard {
         holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
+        self.put_used(None, place, entry, cause, holders, now)
+    }
+
+    /// The same for a value that comes with its `recency`.
+    pub(super) fn put_used(
+        &mut self,
+        recency: Option<Recency>,
+        place: Place<'_>,
+        entry: (&Entry, &Body<'_>),
+        cause: Cause,
+        holders: Holders,
+        now: UnixMillis,
+    ) -> PutOutcome {
         self.copies.iter_mut().for_each(|copies| copies.keeps_share = cause == Cause::User);
-        self.put_within(None, place, entry, cause, holders, now)
+        self.put_within((None, recency), place, entry, cause, holders, now)
     }
 
     /// The same with another allowance than that of its cause.
     fn put_within(
         &mut self,
-        allowance: Option<Allowance>,
+        (allowance, recency): (Option<Allowance>, Option<Recency>),
         place: Place<'_>,
         (entry, body): (&Entry, &Body<'_>),
         cause: Cause,
@@ -306,7 +320,11 @@ impl Shard {
         }
         let body = Some(body).filter(|_| entry.value().is_some());
         let is_spared = self.spared.includes(entry) || self.spares_lock(entry, found);
-        let new = New { is_extra, ..new(place, (entry.rank(), is_quorum), body, is_spared, is_guarded, now) };
+        let new = New {
+            is_extra,
+            recency,
+            ..new(place, (entry.rank(), is_quorum), body, is_spared, is_guarded, now)
+        };
         if let Some(refused) = self.crowded_out(&new, known, cause) {
             return refused;
         }
@@ -644,13 +662,15 @@ impl Shard {
 
     /// Stores a new entry without adding it to the digests. Returns false if the arena is exhausted.
     fn insert(&mut self, new: &New<'_>, cause: Cause) -> bool {
+        let rank = self.inherit(new);
         let list = match new.fields.kind {
+            _ if rank.is_some() => INHERITED,
             Kind::Value if new.is_spared => SPARED,
             Kind::Value if new.form() == Form::Stub => STUBS,
             Kind::Value => self.list_of_value(new, cause),
             Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => self.list_of_tombstone(&new.fields),
         };
-        let Some(at) = self.entries.insert(new, list) else { return false };
+        let Some(at) = self.entries.insert(new, list, rank) else { return false };
         if cause == Cause::Rebuild {
             self.note_rebuilt(at, new.hash);
         }
@@ -804,7 +824,7 @@ fn new<'a>(
         key_len: place.key.len(),
         value_len: body.map_or(0, Body::len),
     };
-    New { hash: place.hash, fields, key: place.key, body, is_spared, is_extra: false }
+    New { hash: place.hash, fields, key: place.key, body, is_spared, is_extra: false, recency: None }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! the policy spares have one budget for the whole store.
 
 use crate::{
-    Held, PutOutcome, Store,
+    Held, Holders, PutOutcome, Recency, Store,
     body::Body,
     cold::Summary,
     limits::{COLD_KEY_BYTES, STORE_RESERVE_PART},
@@ -107,15 +107,17 @@ impl Store {
 
 impl Restore<'_> {
     /// Takes a value or a tombstone.
-    pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry) {
+    pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, recency: Recency) {
         let (store, rank) = (self.store, entry.rank());
         match entry.value() {
-            None => self.place(vnode, key, (rank, false), None, false),
+            None => self.place(vnode, key, (rank, false), None, (false, None)),
             Some(value) if store.layout.policy.spared().includes(&entry) => {
                 self.put_spared(vnode, key, (rank, entry.quorum_mark().unwrap_or(true)), value)
             }
             Some(_) => {
-                let outcome = store.put(vnode, key, entry, Cause::Rebuild, self.now);
+                let (kind, recency) =
+                    ((Cause::Rebuild, Holders::of(Cause::Rebuild)), recency.or_since(&rank));
+                let outcome = store.put_used((vnode, key), &entry, kind, Some(recency), self.now);
                 if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
                     store.put_eviction_record(vnode, store.hash(key), rank, self.now);
                     self.refused_values.fetch_add(1, Relaxed);
@@ -130,6 +132,7 @@ impl Restore<'_> {
         &self,
         vnode: Vnode,
         Compressed { key, rank, summary, bytes, is_quorum }: Compressed,
+        recency: Recency,
     ) -> Option<()> {
         let (summary, bytes) = (Summary::from_bytes(&summary)?, Value::new(bytes).ok()?);
         let is_spared = match self.store.layout.policy.spared() {
@@ -137,8 +140,9 @@ impl Restore<'_> {
             Spared::WithoutExpiry => rank.expires_at.is_none(),
             Spared::All => true,
         };
+        let standing = (is_spared, Some(recency.or_since(&rank)));
         (!rank.dead && key.as_bytes().len() < COLD_KEY_BYTES).then(|| {
-            self.place(vnode, &key, (rank, is_quorum), Some(&Body::compressed(summary, &bytes)), is_spared)
+            self.place(vnode, &key, (rank, is_quorum), Some(&Body::compressed(summary, &bytes)), standing)
         })
     }
 
@@ -168,7 +172,7 @@ impl Restore<'_> {
             Some(compressed) => Body::compressed(Summary::of(plain, codec), compressed),
             None => Body::of(Some(value)),
         };
-        self.place(vnode, key, marked, Some(&body), true);
+        self.place(vnode, key, marked, Some(&body), (true, None));
     }
 
     fn place(
@@ -177,7 +181,7 @@ impl Restore<'_> {
         key: &Key,
         marked: (Version, bool),
         body: Option<&Body<'_>>,
-        is_spared: bool,
+        (is_spared, recency): (bool, Option<Recency>),
     ) {
         let (place, bytes) =
             (self.store.place(vnode, key), weight_of(key, marked.0, body.unwrap_or(&Body::default())));
@@ -186,7 +190,7 @@ impl Restore<'_> {
             self.spared_bytes.fetch_add(bytes, Relaxed);
         }
         if self.spared_bytes.load(Relaxed) <= self.budget
-            && !self.store.lock_shard(place.hash).restore(place, marked, body, is_spared, self.now)
+            && !self.store.lock_shard(place.hash).restore(place, marked, body, (is_spared, recency), self.now)
         {
             self.unplaced_bytes.fetch_add(bytes, Relaxed);
         }

@@ -3,7 +3,7 @@
 //! What a shard has room for depends on the order in which keys arrive, because long collections shrink it. So a value that
 //! the cluster has acknowledged is judged by the store as a whole.
 
-use crate::{COOLED_AT_ONCE, Holders, PutOutcome, Store, body::Body, shard::Due, weight};
+use crate::{COOLED_AT_ONCE, Holders, PutOutcome, Recency, Store, body::Body, shard::Due, weight};
 use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Value, Vnode};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -55,7 +55,14 @@ impl Store {
     ///
     /// # Errors
     /// The bytes of an entry that must be kept and has no room. Nothing has changed then.
-    pub fn take_over(&self, vnode: Vnode, key: &Key, entry: &Entry, now: UnixMillis) -> Result<(), u64> {
+    pub fn take_over(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        recency: Option<Recency>,
+        now: UnixMillis,
+    ) -> Result<(), u64> {
         let is_spared = self.spares(entry);
         if is_spared {
             let long = entry.value().and_then(Value::long);
@@ -64,7 +71,13 @@ impl Store {
                 return Err(weight(key, entry));
             }
         }
-        match taken(self.put_copy(vnode, key, entry, Cause::Rebuild, Holders::of(Cause::Rebuild), now)) {
+        match taken(self.put_used(
+            (vnode, key),
+            entry,
+            (Cause::Rebuild, Holders::of(Cause::Rebuild)),
+            recency,
+            now,
+        )) {
             Ok(()) => {}
             Err(_) if is_spared && self.has_reserve() => {
                 self.put_spared(vnode, key, entry, Cause::Rebuild, now)?

@@ -1,6 +1,8 @@
 //! Stores or forgets one key.
 
-use crate::{COOLED_AT_ONCE, Found, Holders, Store, body::Body, class, loan::Loan, record, shard::Due};
+use crate::{
+    COOLED_AT_ONCE, Found, Holders, Recency, Store, body::Body, class, loan::Loan, record, shard::Due,
+};
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -72,6 +74,18 @@ impl Store {
         holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
+        self.put_used((vnode, key), entry, (cause, holders), None, now)
+    }
+
+    /// The same for a value that comes with its `recency`.
+    pub(crate) fn put_used(
+        &self,
+        (vnode, key): (Vnode, &Key),
+        entry: &Entry,
+        (cause, holders): (Cause, Holders),
+        recency: Option<Recency>,
+        now: UnixMillis,
+    ) -> PutOutcome {
         let expired = entry.rank().is_past(now).then(|| entry.clone().as_of(now));
         let (place, entry) = (self.place(vnode, key), expired.as_ref().unwrap_or(entry));
         if !self.prepare_put(vnode, key, entry, holders, now) {
@@ -84,7 +98,7 @@ impl Store {
         body.pages();
         let put = || {
             let mut shard = self.lock_shard(place.hash);
-            let outcome = shard.put(place, (entry, &body), cause, holders, now);
+            let outcome = shard.put_used(recency, place, (entry, &body), cause, holders, now);
             self.steer(&mut shard);
             drop(shard);
             self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
@@ -147,7 +161,7 @@ impl Store {
                     shard.put(place, (&entry, &Body::of(entry.value())), Cause::Rebuild, holders, now);
                 }
                 drop(shard);
-                if self.take_over(vnode, key, &entry, now).is_err() {
+                if self.take_over(vnode, key, &entry, None, now).is_err() {
                     self.put_decided(vnode, key, &entry, now);
                 }
             }

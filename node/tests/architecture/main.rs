@@ -150,10 +150,7 @@ const NODE: &Edges = &[
     ("shoal_node::request_log", &["limits"]),
     ("shoal_node::ring", &["config", "limits", "mutant", "replica"]),
     ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
-    (
-        "shoal_node::second_copies",
-        &["limits", "metrics", "mutant", "region", "replica", "runtime_config", "store"],
-    ),
+    ("shoal_node::second_copies", &["limits", "metrics", "mutant", "region", "replica", "store"]),
     ("shoal_node::snapshot", &["limits", "mutant", "replica", "store"]),
     ("shoal_node::store", &[]),
     ("shoal_node::tasks", &["cores", "limits"]),

@@ -158,6 +158,8 @@ calls! {
     /// How many milliseconds ago each of the node's last pauses began and ended.
     39 GetPauses -> Vec<(u64, u64)>;
 
+    /// For each of these values its use count, and when it was last used if the node holds it.
+    110 GetRecencies { vnode: Vnode, hashes: Vec<u64> } -> Vec<(u8, Option<UnixMillis>)>;
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;
     /// The same for the versions that have changed or expired `above` a change tag.

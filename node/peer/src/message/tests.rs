@@ -157,6 +157,10 @@ fn samples() -> Vec<(Request, Reply)> {
             Refetch { clock: Tag::FIRST, keys: vec![((Vnode(1), 2), 3)] }.into(),
             Reply::Refetch(vec![None, Some(refetched)]),
         ),
+        (
+            GetRecencies { vnode: Vnode(3), hashes: vec![7] }.into(),
+            Reply::GetRecencies(vec![(2, Some(UnixMillis(9)))]),
+        ),
         (GetPauses.into(), Reply::GetPauses(vec![(2_000, 5)])),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),

@@ -1,9 +1,9 @@
 //! Stores the entries, eviction records and watermarks that this node takes over from another owner.
 
-use super::{RepairTarget, warm_up::LEAST_USES};
+use super::RepairTarget;
 use crate::{
     mutant,
-    store::{Sight, Watermarks},
+    store::{Recency, Sight, Watermarks},
 };
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Cause, Entry, Key, Tag, Trust, UnixMillis, Version, Vnode};
@@ -16,20 +16,20 @@ impl RepairTarget<'_> {
         let Some(vnode) = view.vnode_of(key.as_bytes()) else { return Ok(()) };
         self.local.share_seed(&view);
         self.local.clock.observe(entry.rank().stamp());
-        self.try_take_over(&view, vnode, key, entry, self.local.now())
+        self.try_take_over(&view, vnode, key, entry, None, self.local.now())
     }
 
-    /// Takes over a page of entries with their use counts. Returns the bytes that had no room.
-    pub(crate) fn take_over_page(&self, entries: &[(Key, Entry)], uses: &[u8]) -> u64 {
+    /// Takes over a page of entries with what is known of their use. Returns the bytes that had no room.
+    pub(crate) fn take_over_page(&self, entries: &[(Key, Entry)], recencies: &[Recency]) -> u64 {
         let (view, now, mut refused) = (self.cluster.view(), self.local.now(), 0);
         self.local.share_seed(&view);
         let newest = entries.iter().map(|(_, entry)| entry.rank().stamp()).max();
         newest.into_iter().for_each(|stamp| self.local.clock.observe(stamp));
-        for ((key, entry), uses) in entries.iter().zip(uses.iter().copied().chain(std::iter::repeat(0))) {
+        for (place, (key, entry)) in entries.iter().enumerate() {
             let Some(vnode) = view.vnode_of(key.as_bytes()) else { continue };
             if self.vnodes.trust(vnode) != Trust::Ready || self.has_missed(vnode, key, entry, now) {
-                self.take_over_uses(key, uses);
-                refused += self.try_take_over(&view, vnode, key, entry, now).err().unwrap_or(0);
+                let recency = recencies.get(place).copied();
+                refused += self.try_take_over(&view, vnode, key, entry, recency, now).err().unwrap_or(0);
             }
         }
         refused
@@ -59,13 +59,6 @@ impl RepairTarget<'_> {
         self.store.adopt(vnode, Watermarks { confirmed, ..Watermarks::default() });
     }
 
-    /// Takes over another owner's use count of a key. Call before storing the key, so that eviction goes by it.
-    fn take_over_uses(&self, key: &Key, uses: u8) {
-        if uses >= LEAST_USES {
-            self.store.inherit_uses(self.local.hash(&self.cluster.glance(), key), uses.into());
-        }
-    }
-
     /// Returns the bytes of an entry that has no room.
     fn try_take_over(
         &self,
@@ -73,6 +66,7 @@ impl RepairTarget<'_> {
         vnode: Vnode,
         key: &Key,
         entry: &Entry,
+        recency: Option<Recency>,
         now: UnixMillis,
     ) -> Result<(), u64> {
         let rank = entry.rank();
@@ -83,7 +77,7 @@ impl RepairTarget<'_> {
         if mutant::active("rebuild_ignores_full") {
             let _ = self.store.put(vnode, key, entry.clone(), Cause::Rebuild, now);
         } else {
-            self.store.take_over(vnode, key, entry, now)?;
+            self.store.take_over(vnode, key, entry, recency, now)?;
         }
         self.local.tell_leases(vnode, || self.store.hash(key), &rank);
         if !Arc::ptr_eq(view, &self.cluster.glance()) {

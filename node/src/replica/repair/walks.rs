@@ -4,9 +4,10 @@ use super::RepairSource;
 use crate::{
     limits,
     replica::{LocalReplica, transfer::Asked},
+    store::Heir,
 };
-use shoal_peer::message::{Changes, Entries, ListChanges, Reply, Walk};
-use shoal_proto::types::{NodeId, PullCursor, RebuildPage, ReplicaAnswer, ReplicaOp};
+use shoal_peer::message::{Changes, Entries, GetRecencies, ListChanges, Reply, Walk};
+use shoal_proto::types::{NodeId, PullCursor, RebuildPage, ReplicaAnswer, ReplicaOp, UnixMillis};
 use std::sync::Arc;
 
 impl RepairSource<'_> {
@@ -21,6 +22,16 @@ impl RepairSource<'_> {
             self.store.changes(vnode, call.above, after, limits::LISTED_KEYS, self.local.now());
         listed.retain(|it| self.local.acceptor().may_list(vnode, it));
         Some(Changes { listed, next })
+    }
+
+    /// How much and how lately the values of a page were used. No page has more than it answers for.
+    pub(in crate::replica) fn recencies(&self, call: &GetRecencies) -> Vec<(u8, Option<UnixMillis>)> {
+        if self.cluster.view().record().is_none_or(|record| call.vnode.0 >= record.table().vnodes()) {
+            return Vec::new();
+        }
+        let hashes = &call.hashes[..call.hashes.len().min(limits::ROUND_PAGE)];
+        let recencies = self.store.recencies(call.vnode, hashes, Heir::Owner);
+        recencies.into_iter().map(|it| (it.uses, it.last_use)).collect()
     }
 }
 

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 /// A warm-up takes at most one entry in so many, and no large value, because the full copy sends them again.
 const SHARE: usize = 10;
 /// The first use of a key is its write.
-pub(super) const LEAST_USES: u8 = 2;
+const LEAST_USES: u8 = 2;
 
 impl RepairSource<'_> {
     /// Like [`Store::scan`](crate::store::Store::scan), but copies only the most used entries. It also tells how many it has examined.

@@ -87,7 +87,7 @@ impl EvictionPolicy {
         match self {
             Self::WTinyLfu => &w_tiny_lfu::NAMES,
             Self::S3Fifo => &s3_fifo::NAMES,
-            Self::Lru => &[(0, "recency")],
+            Self::Lru => &lru::NAMES,
             Self::Lfu => &[(0, "uses 0-1"), (1, "uses 2-3"), (2, "uses 4-7"), (3, "uses 8-15")],
             Self::NoEviction => &[(SPARED, "all")],
         }

@@ -26,6 +26,7 @@ use super::{
     arena::Loc,
     entries::{Entries, Sum},
 };
+use shoal_proto::types::UnixMillis;
 use steering::{Sample, Uses};
 
 /// Lists that policies may use: those from here on are the store's own.
@@ -37,6 +38,13 @@ pub(super) const SPARED: usize = LISTS - 1;
 pub(super) trait Policy: Send {
     /// The list for a new value. Only the write of a `user` counts as a use.
     fn list_of_new(&mut self, hash: u64, user: bool) -> usize;
+
+    /// The rank of a value that another store has last used then, and so often. `None` unless it has the list of
+    /// [inherited](crate::order::INHERITED) values.
+    fn rank_of_inherited(&self, uses: u32, last_use: UnixMillis) -> Option<u64> {
+        let _ = (uses, last_use);
+        None
+    }
 
     /// A held value was used `times` times; of `seen`, the hits are the policy's to count.
     fn used(&mut self, entries: &mut Entries, at: Loc, hash: u64, times: u32, seen: &mut Uses);

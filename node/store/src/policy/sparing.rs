@@ -3,7 +3,7 @@
 //! These stand in a list of their own, and the policy manages the memory that they leave. A key changes lists
 //! when it gains or loses its expiry. `PERSIST` does not bring back the copy of an owner that has already evicted the key.
 
-use super::{Entries, Loc, Policy, SPARED, Sample, Uses, sketch::Sketch};
+use super::{Entries, Loc, Policy, SPARED, Sample, UnixMillis, Uses, sketch::Sketch};
 
 /// Hides the spared values from a policy, which manages the memory that they leave.
 pub(super) struct Sparing<P>(pub(super) P);
@@ -15,6 +15,10 @@ fn left(entries: &Entries, capacity: u64) -> u64 {
 impl<P: Policy> Policy for Sparing<P> {
     fn list_of_new(&mut self, hash: u64, user: bool) -> usize {
         self.0.list_of_new(hash, user)
+    }
+
+    fn rank_of_inherited(&self, uses: u32, last_use: UnixMillis) -> Option<u64> {
+        self.0.rank_of_inherited(uses, last_use)
     }
 
     fn used(&mut self, entries: &mut Entries, at: Loc, hash: u64, times: u32, seen: &mut Uses) {

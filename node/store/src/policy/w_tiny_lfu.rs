@@ -12,17 +12,23 @@
 //!
 //! A key that is rejected before its first read, and is [lost](crate::losses) by that, makes the window grow quickly.
 //!
+//! What a rebuild or a snapshot brings joins the main part with its count. The values that were only written go first, and among
+//! equals the oldest.
+//!
 //! One in 128 popular candidates is always admitted, so that colliding keys cannot block admission.
 
-use super::{Entries, History, Loc, Policy, Sample, Sum, Uses, sketch::Sketch, steering};
-use crate::{order::BY_USE, record};
+use super::{Entries, History, Loc, Policy, Sample, Sum, UnixMillis, Uses, sketch::Sketch, steering};
+use crate::{
+    order::{BY_USE, HIGH_RANK, INHERITED},
+    record,
+};
 
 const WINDOW: usize = 0;
 const PROTECTED: usize = 1;
 /// By the order in which values came. Their byte of use says whether they were used since.
 const PROBATION: usize = BY_USE;
-pub(super) const NAMES: [(usize, &str); 3] =
-    [(WINDOW, "window"), (PROBATION, "probation"), (PROTECTED, "protected")];
+pub(super) const NAMES: [(usize, &str); 4] =
+    [(WINDOW, "window"), (PROBATION, "probation"), (PROTECTED, "protected"), (INHERITED, "inherited")];
 
 /// The protected part of what is outside of the window, in percent.
 const PROTECTED_SHARE: u64 = 80;
@@ -86,13 +92,24 @@ impl WTinyLfu {
     }
 
     fn main_bytes(entries: &Entries) -> u64 {
-        entries.sum(PROBATION).bytes + entries.sum(PROTECTED).bytes
+        entries.sum(PROBATION).bytes + entries.sum(PROTECTED).bytes + entries.sum(INHERITED).bytes
     }
 
     /// The next victim of the main part.
-    fn main_victim(entries: &mut Entries) -> Option<Loc> {
+    fn main_victim(&self, entries: &mut Entries) -> Option<Loc> {
         Self::end_probation(entries);
-        entries.last(PROBATION).or_else(|| entries.least_recent(PROTECTED))
+        self.inherited_victim(entries)
+            .or_else(|| entries.last(PROBATION))
+            .or_else(|| entries.least_recent(PROTECTED))
+    }
+
+    /// The inherited value that goes before the last one on probation, if one does.
+    #[inline]
+    fn inherited_victim(&self, entries: &Entries) -> Option<Loc> {
+        entries.inherited_below(|| {
+            let last = entries.last(PROBATION)?;
+            Some(rank(self.sketch.uses(entries.hash(last)), entries.last_use(last)))
+        })
     }
 
     /// Promotes the next values on probation that were used there.
@@ -116,15 +133,14 @@ impl WTinyLfu {
         let excess = excess.min(entries.weight(candidate));
         let mut rivals = Sum::default();
         let mut rival_uses = 0;
-        let mut next = entries.last(PROBATION);
-        let mut protected = false;
+        let lists = match self.inherited_victim(entries) {
+            Some(_) => [INHERITED, PROBATION, PROTECTED],
+            None => [PROBATION, INHERITED, PROTECTED],
+        };
+        let (mut lasts, mut next) = (lists.into_iter().filter_map(|list| entries.last(list)), None);
         for _ in 0..WEIGHED {
-            if next.is_none() && !protected {
-                protected = true;
-                next = entries.last(PROTECTED);
-            }
-            let Some(rival) = next else { break };
-            if protected || !was_used(entries, rival) {
+            let Some(rival) = next.or_else(|| lasts.next()) else { break };
+            if entries.list(rival) != PROBATION || !was_used(entries, rival) {
                 let (weight, hash) = (entries.weight(rival), entries.hash(rival));
                 // It is likely to go next.
                 entries.prefetch(rival, hash);
@@ -152,10 +168,16 @@ impl WTinyLfu {
 
     fn reject(&mut self, entries: &mut Entries, hash: u64) {
         self.rejected.add(hash, self.values);
-        if self.draw().is_multiple_of(SPARED)
-            && let Some(victim) = entries.last(PROBATION)
-        {
-            entries.move_first(victim, PROBATION);
+        if !self.draw().is_multiple_of(SPARED) {
+            return;
+        }
+        match (self.inherited_victim(entries), entries.last(PROBATION)) {
+            (Some(victim), _) if self.sketch.uses(entries.hash(victim)) > 1 => {
+                Self::put_on_probation(entries, victim)
+            }
+            (None, Some(victim)) => entries.move_first(victim, PROBATION),
+            // An inherited value that was only written shields no staler one.
+            _ => {}
         }
     }
 
@@ -169,6 +191,11 @@ impl WTinyLfu {
 
 fn parts(share: f64) -> u64 {
     (share * WHOLE as f64) as u64
+}
+
+/// The first use of a key is its write.
+fn rank(uses: u32, last_use: UnixMillis) -> u64 {
+    last_use.0 + if uses > 1 { HIGH_RANK } else { 0 }
 }
 
 /// Whether a value on probation was used there.
@@ -189,6 +216,10 @@ impl Policy for WTinyLfu {
         WINDOW
     }
 
+    fn rank_of_inherited(&self, uses: u32, last_use: UnixMillis) -> Option<u64> {
+        Some(rank(uses, last_use))
+    }
+
     fn has_rejected_unread(&self, hash: u64) -> bool {
         // The first use of a key is its write.
         self.rejected.has(hash) && self.sketch.uses(hash) <= 1
@@ -204,7 +235,7 @@ impl Policy for WTinyLfu {
                 seen.window_hits += 1;
                 entries.refresh(at, WINDOW)
             }
-            PROTECTED => {
+            PROTECTED | INHERITED => {
                 seen.main_hits += 1;
                 entries.refresh(at, PROTECTED)
             }
@@ -240,7 +271,9 @@ impl Policy for WTinyLfu {
                 Self::put_on_probation(entries, at);
             } else if Self::main_bytes(entries) > main
                 && entries.sum(WINDOW).bytes < window
-                && let Some(at) = Self::main_victim(entries)
+                // In the window an inherited value would pass for a new one.
+                && entries.sum(INHERITED).count == 0
+                && let Some(at) = self.main_victim(entries)
             {
                 // The window has been made larger. What is last may be too large for it, but worth more than what is in it.
                 entries.move_first(at, WINDOW);
@@ -268,7 +301,7 @@ impl Policy for WTinyLfu {
             }
             Self::put_on_probation(entries, candidate);
         }
-        let last = Self::main_victim(entries).or_else(|| entries.least_recent(WINDOW))?;
+        let last = self.main_victim(entries).or_else(|| entries.least_recent(WINDOW))?;
         let hash = entries.hash(last);
         self.evicted.add(hash, self.values);
         Some((last, hash))

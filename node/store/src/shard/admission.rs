@@ -109,7 +109,7 @@ impl Shard {
         cause: Cause,
         now: UnixMillis,
     ) -> PutOutcome {
-        self.put_within(Some(Allowance::Arena), place, entry, cause, Holders::of(cause), now)
+        self.put_within((Some(Allowance::Arena), None), place, entry, cause, Holders::of(cause), now)
     }
 
     pub(crate) fn add_footprint_to(&self, footprint: &mut crate::Footprint) {
@@ -128,7 +128,8 @@ impl Shard {
     /// The bytes that it could give to one entry.
     #[inline]
     pub(crate) fn room_when_empty(&self) -> u64 {
-        self.limits.bytes.saturating_sub(self.fixed + self.policy.bytes() + self.entries.index_bytes())
+        let tables = self.policy.bytes() + self.entries.index_bytes() + self.read_times.bytes();
+        self.limits.bytes.saturating_sub(self.fixed + tables)
     }
 
     /// Whether this owner takes an entry that the leader of a round has admitted.

@@ -121,6 +121,17 @@ impl Shard {
         }
     }
 
+    /// Whether the value stands among the extra copies, and the role of this owner still does not keep it.
+    #[inline]
+    pub(super) fn is_extra_copy(&self, at: Loc) -> bool {
+        self.copies.as_ref().is_some_and(|copies| self.entries.list(at) == copies.lists.extra)
+            && !self
+                .agreement
+                .roles
+                .of(self.entries.vnode(at))
+                .keeps(record::is_quorum(self.entries.head(at)))
+    }
+
     /// Whether this owner holds the value only as an extra copy, or because it is popular.
     #[inline]
     pub(super) fn is_dispensable(&self, at: Loc) -> bool {
@@ -193,8 +204,7 @@ impl Shard {
     fn oldest_extra(&mut self, extra: usize) -> Option<(Loc, u64)> {
         for _ in 0..PROMOTED {
             let (at, hash) = self.oldest(extra)?;
-            let role = self.agreement.roles.of(self.entries.vnode(at));
-            if !role.keeps(record::is_quorum(self.entries.head(at))) {
+            if self.is_extra_copy(at) {
                 return Some((at, hash));
             }
             self.promote(at, hash);

@@ -32,7 +32,7 @@ impl Shard {
         // It stands for the write of a client.
         self.copies.iter_mut().for_each(|copies| copies.keeps_share = true);
         match self.put_within(
-            Some(if is_spared { Allowance::Reserve } else { Allowance::Limit }),
+            (Some(if is_spared { Allowance::Reserve } else { Allowance::Limit }), None),
             place,
             (entry, &Body::of(entry.value())),
             Cause::Rebuild,

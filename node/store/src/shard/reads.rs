@@ -36,6 +36,7 @@ impl Shard {
     fn count_hit(&mut self, at: Loc, hash: u64, now: UnixMillis) {
         self.hits += 1;
         self.read_times.note(hash, now);
+        self.entries.note_read(now);
         self.count_for_owners(at, hash, now);
         self.note_use(at, hash, 1);
         if record::is_cold(self.entries.head(at)) {

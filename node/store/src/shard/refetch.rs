@@ -94,7 +94,7 @@ impl Shard {
         let (cause, allowance) = (Cause::Rebuild, Some(Allowance::Limit));
         is_known
             && matches!(
-                self.put_within(allowance, place, (entry, body), cause, Holders::Several, now),
+                self.put_within((allowance, None), place, (entry, body), cause, Holders::Several, now),
                 PutOutcome::Stored { .. }
             )
     }

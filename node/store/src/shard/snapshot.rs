@@ -31,11 +31,11 @@ impl Shard {
         place: Place<'_>,
         (rank, is_quorum): (Version, bool),
         body: Option<&Body<'_>>,
-        is_spared: bool,
+        (is_spared, recency): (bool, Option<Recency>),
         now: UnixMillis,
     ) -> bool {
         self.entries.note_time(now);
-        let new = new(place, (rank, is_quorum), body, is_spared, true, now);
+        let new = New { recency, ..new(place, (rank, is_quorum), body, is_spared, true, now) };
         if !self.insert(&new, Cause::Rebuild) {
             return false;
         }

@@ -39,6 +39,10 @@ fn write(store: &Store, vnode: Vnode, keys: &[Key]) {
     store.check();
 }
 
+fn used(uses: u8) -> Option<Recency> {
+    Some(Recency { uses, last_use: Some(NOW) })
+}
+
 fn count_held(store: &Store, vnode: Vnode, keys: &[Key]) -> usize {
     keys.iter().filter(|key| store.holds(vnode, store.hash(key))).count()
 }
@@ -85,8 +89,7 @@ fn no_extra_copy_from_another_owner_displaces_a_value_of_the_home() {
             for (number, key) in home.iter().enumerate() {
                 store.put(HERE, key, entry.clone(), Cause::Rebuild, NOW);
                 for extra in keys(&format!("extra{number}:"), 2) {
-                    store.inherit_uses(store.hash(&extra), 3);
-                    store.put(THERE, &extra, entry.clone(), cause, NOW);
+                    store.put_used((THERE, &extra), &entry, (cause, Holders::of(cause)), used(3), NOW);
                 }
             }
             store.check();
@@ -98,9 +101,9 @@ fn no_extra_copy_from_another_owner_displaces_a_value_of_the_home() {
 #[test]
 fn of_the_extra_copies_that_a_rebuild_brings_those_stay_that_were_read_on_their_source() {
     let (store, read) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu)), keys("read", 100));
-    read.iter().for_each(|key| store.inherit_uses(store.hash(key), 3));
-    for key in read.iter().chain(&keys("unread", 2 * VALUES)) {
-        store.put(THERE, key, value(1, LATER, vec![0; 400]), Cause::Rebuild, NOW);
+    for (keys, uses) in [(&read, 3), (&keys("unread", 2 * VALUES), 1)] {
+        let entry = value(1, LATER, vec![0; 400]);
+        keys.iter().for_each(|key| store.take_over(THERE, key, &entry, used(uses), NOW).unwrap());
     }
     store.check();
     assert_eq!(count_held(&store, THERE, &read), read.len());

@@ -5,6 +5,7 @@ mod copies;
 mod headers;
 mod laws;
 mod model;
+mod recency;
 mod renewal;
 mod room;
 mod scale;

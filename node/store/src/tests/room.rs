@@ -24,7 +24,7 @@ fn keys_in(store: &Store, shard: usize) -> impl Iterator<Item = Key> {
 fn a_long_collection_borrows_no_room_that_spared_values_take() {
     let store = sparing();
     for key in keys_in(&store, 1).take(2) {
-        assert_eq!(store.take_over(HERE, &key, &list(1, 5, MIB), NOW), Ok(()));
+        assert_eq!(store.take_over(HERE, &key, &list(1, 5, MIB), None, NOW), Ok(()));
     }
     let queue = keys_in(&store, 0).next().unwrap();
     let admits = |items| {
@@ -47,7 +47,7 @@ fn a_rebuild_takes_back_a_full_store_in_any_order() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let store = sparing();
         for (key, entry) in order.iter().flat_map(|part| &parts[*part]) {
-            assert_eq!(store.take_over(HERE, key, entry, NOW), Ok(()), "{order:?}");
+            assert_eq!(store.take_over(HERE, key, entry, None, NOW), Ok(()), "{order:?}");
         }
         assert_eq!(store.stats().entries, 403);
         store.check();
@@ -58,12 +58,13 @@ fn a_rebuild_takes_back_a_full_store_in_any_order() {
 fn beyond_its_reserve_a_store_refuses_spared_copies_evicts_others_and_keeps_decided_edits() {
     let store = store_with(MemoryPolicy::Volatile(EvictionPolicy::Lru), MIB as u64, 0.05);
     let page = value(1, None, vec![7; 1000]);
-    let refused = (0..2000).find_map(|n| store.take_over(HERE, &key(&format!("k{n}")), &page, NOW).err());
+    let refused =
+        (0..2000).find_map(|n| store.take_over(HERE, &key(&format!("k{n}")), &page, None, NOW).err());
     assert!(refused >= Some(1000) && store.stats().charged_bytes() < MIB as u64 * 13 / 10);
     store.put_decided(HERE, &key("k1"), &list(2, 9, 1000), NOW);
     assert_eq!((store.peek(HERE, &key("k1"), NOW), store.take_lost()), (Some(list(2, 9, 1000)), (0, 0)));
     let expiring = value(2, Some(UnixMillis(NOW.0 + 9_000)), vec![7; 9000]);
-    assert_eq!(store.take_over(HERE, &key("k0"), &expiring, NOW), Ok(()));
+    assert_eq!(store.take_over(HERE, &key("k0"), &expiring, None, NOW), Ok(()));
     assert_eq!(store.peek(HERE, &key("k0"), NOW), None, "the older value has outlived it");
     store.put_decided(HERE, &key("k1"), &list(3, 2, MIB), NOW);
     assert!(matches!(store.take_lost(), (1, bytes) if bytes > 2 * MIB as u64));

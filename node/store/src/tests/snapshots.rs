@@ -22,7 +22,7 @@ fn it_takes_back_lists_tombstones_and_eviction_records_in_any_order() {
         store.seal(HERE, Tag::FIRST);
         let restore = store.restore(room, NOW);
         for (number, (key, entry)) in entries.iter().enumerate() {
-            restore.put(HERE, key, entry.clone());
+            restore.put(HERE, key, entry.clone(), Recency::default());
             store.put_eviction_record(HERE, store.hash_of(&number.to_le_bytes()), small(1).rank(), NOW);
         }
         assert_eq!(restore.finish(), Ok(0));

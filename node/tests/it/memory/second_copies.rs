@@ -16,9 +16,14 @@ const VALUES: usize = 240;
 const POPULAR: usize = 20;
 
 async fn start(policy: EvictionPolicy) -> TestCluster {
+    start_with(policy, false).await
+}
+
+async fn start_with(policy: EvictionPolicy, has_snapshots: bool) -> TestCluster {
     let mut cluster = TestCluster::prepare(3, |config| (config.vnodes, config.max_memory) = (16, 2 << 20));
     for i in 0..3 {
         cluster.nodes[i].options.memory_policy = Some(MemoryPolicy::AllKeys(policy));
+        cluster.nodes[i].snapshot = has_snapshots.then(Default::default);
         cluster.start_node(i).await;
     }
     wait_linked(&cluster).await;
@@ -205,6 +210,40 @@ async fn popular_keys_outlive_a_rolling_restart_without_snapshots() {
         wait_linked(&cluster).await;
     }
     assert_eq!(with_copies(&cluster, "page", POPULAR, 0), 0);
+}
+
+async fn recent_keys_outlast_old_ones_after_a_rolling_restart(has_snapshots: bool) {
+    const KEYS: usize = 20;
+    let mut cluster = start_with(EvictionPolicy::Lru, has_snapshots).await;
+    let set = |name: &str| format!("CL QUORUM SET {name}:# {}", "x".repeat(7_000));
+    // A node keeps two keys of three. These fit even if it stands in for another owner on a busy machine.
+    each(&cluster, 0, KEYS, &set("read")).await;
+    each(&cluster, 0, VALUES * 2 / 3, &set("old")).await;
+    assert_eq!(each(&cluster, 0, KEYS, "CL ALL GET read:#").await, KEYS);
+    each(&cluster, 0, KEYS, &set("recent")).await;
+    for i in 0..3 {
+        cluster.stop_node(i).await;
+        cluster.start_node(i).await;
+        wait_linked(&cluster).await;
+    }
+    // Until a part of the old keys is gone, however much room the extra copies have left.
+    let mut turn = 0;
+    while with_copies(&cluster, "old", VALUES * 2 / 3, 0) < VALUES / 6 {
+        turn += 1;
+        assert!(turn < VALUES, "old keys are not evicted");
+        each(&cluster, 0, 10, &set(&format!("new{turn}"))).await;
+    }
+    assert_eq!(["read", "recent"].map(|name| with_copies(&cluster, name, KEYS, 0)), [0, 0]);
+}
+
+#[tokio::test]
+async fn recent_keys_outlast_old_ones_after_rebuilds() {
+    recent_keys_outlast_old_ones_after_a_rolling_restart(false).await;
+}
+
+#[tokio::test]
+async fn recent_keys_outlast_old_ones_after_snapshots() {
+    recent_keys_outlast_old_ones_after_a_rolling_restart(true).await;
 }
 
 #[tokio::test]

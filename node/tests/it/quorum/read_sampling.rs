@@ -2,6 +2,7 @@
 
 use crate::support::cluster::{TestCluster, eventually};
 use redis::AsyncCommands as _;
+use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, WriterId};
 
 /// Reads that the store of each node has answered with a value.
 fn hits(cluster: &TestCluster) -> Vec<u64> {
@@ -22,6 +23,31 @@ async fn a_sampled_read_compares_all_owners_and_counts_as_no_hit_there() {
         .await;
     assert_eq!(hits(&cluster), [before[0] + 50, before[1], before[2]]);
     assert_eq!(cluster.metric(0, "shoal_background_repairs_total"), 0, "all agree");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sampled_read_sends_the_newest_version_to_an_owner_that_lags() {
+    let cluster = TestCluster::start_with(3, |config| config.sampled_reads = 1).await;
+    let (mut client, mut turn) = (cluster.connect(0).await, 0);
+    // The first write tells each store the seed of its hashes.
+    let _: () = redis::cmd("CL").arg(&["ALL", "SET", "first", "v"]).query_async(&mut client).await.unwrap();
+    // Anti-entropy may come first, so each turn has a new key.
+    eventually("a repair is made", async || {
+        turn += 1;
+        let key = Key::new(format!("k{turn}")).unwrap();
+        // A young version may still be on its way, and is left alone.
+        for (node, minutes) in [(0, 2), (1, 1), (2, 1)] {
+            let local = cluster.node(node).local();
+            let (vnode, now) = (local.cluster.view().vnode_of(key.as_bytes()).unwrap(), local.now());
+            let tag =
+                Tag::from_ticks(Tag::first_tick(UnixMillis(now.0 - minutes * 60_000)), WriterId::client(0));
+            let entry = Entry::live(tag.unwrap(), 0, None, Value::new("v").unwrap());
+            local.store.put(vnode, &key, entry, Cause::Rebuild, now);
+        }
+        let _: Option<String> = client.get(key.as_bytes()).await.unwrap();
+        cluster.metric(0, "shoal_background_repairs_total") > 0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
