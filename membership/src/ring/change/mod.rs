@@ -95,15 +95,22 @@ pub fn non_owners(record: &RingRecord) -> impl Iterator<Item = &NodeId> {
     members.filter(move |(index, _)| !owners.contains(index)).map(|(_, member)| &member.node_id)
 }
 
-/// Whether no change is under way, and some member's share is more than a tenth and a vnode off, or a zone has too many owners of a vnode.
+/// Whether no change is under way, and some member's share of the vnodes or of the homes is more than a tenth and a vnode off, or a zone
+/// has too many owners of a vnode.
 #[doc(hidden)]
 #[must_use]
 pub fn is_lopsided(record: &RingRecord) -> bool {
-    let (table, mut held) = (record.table(), vec![0.0; record.members().len()]);
-    table.places().iter().for_each(|owner| held[usize::from(*owner)] += 1.0);
-    let targets = table::targets(record.members(), table.replicas(), table.vnodes()).unwrap_or_default();
-    let is_uneven = targets.iter().zip(held).any(|(it, held)| (it - held).abs() > 1.0 + it / 10.0);
-    record.handover().is_none() && (is_uneven || table::crowds_a_zone(record.members(), table))
+    let (table, members) = (record.table(), record.members());
+    let is_uneven = |targets: Vec<f64>, places: usize| {
+        let mut held = vec![0.0; members.len()];
+        table.rows().flat_map(|row| &row[..places]).for_each(|owner| held[usize::from(*owner)] += 1.0);
+        targets.iter().zip(held).any(|(it, held)| (it - held).abs() > 1.0 + it / 10.0)
+    };
+    let targets = table::targets(members, table.replicas(), table.vnodes()).unwrap_or_default();
+    record.handover().is_none()
+        && (is_uneven(targets, table.replicas())
+            || is_uneven(table::home_targets(members, table.vnodes().into()), 1)
+            || table::crowds_a_zone(members, table))
 }
 
 /// The owners of each key among so many `members`: as many as before, or the `wanted` ones if there were too few members for more.
@@ -361,6 +368,27 @@ mod tests {
         assert!(table::crowds_a_zone(record.members(), record.table()) && is_lopsided(&record));
         let done = advance(&advance(&Target::of(&record).begin().unwrap()).unwrap()).unwrap();
         assert!(!is_lopsided(&done));
+    }
+
+    #[test]
+    fn homes_that_ignore_capacity_make_the_table_lopsided_although_all_members_own_all_vnodes() {
+        let larger = Member { capacity: 400, ..member(2) };
+        let record = seat(&founded(3), &member(2).node_id, larger).unwrap();
+        assert!(is_lopsided(&record));
+        let done = advance(&advance(&Target::of(&record).begin().unwrap()).unwrap()).unwrap();
+        assert!(!is_lopsided(&done));
+    }
+
+    #[test]
+    fn a_dead_member_gains_no_home() {
+        let record = founded(4);
+        let mut target = Target::of(&record);
+        target.reshape(&Member { capacity: 200, ..member(1) }).unwrap();
+        target.remove(&member(3).node_id).unwrap();
+        target.dead.insert(1);
+        let begun = target.begin().unwrap();
+        let mut rows = record.table().rows().zip(begun.handover().unwrap().table.rows());
+        assert!(rows.all(|(old, new)| old[0] == 1 || new[0] != 1));
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub struct Target<'a> {
     leaving: BTreeSet<u16>,
     /// Owners of each vnode.
     pub replicas: usize,
-    /// These members gain no vnode that another one can take.
+    /// These members gain no vnode and no home that another one can take.
     pub dead: BTreeSet<u16>,
 }
 
@@ -135,6 +135,14 @@ impl<'a> Target<'a> {
         table::fill(&mut rows, self.replicas, (&self.members, &staying), |row, it| {
             self.gains_while_dead(old[row], it)
         });
+        for (row, old) in rows.iter_mut().zip(old) {
+            // A dead member would return as the home of cold keys that nobody has handed to it.
+            if row.first().is_some_and(|first| self.dead.contains(first) && *first != old[0]) {
+                let home = row.iter().position(|it| *it == old[0]);
+                let home = home.or_else(|| row.iter().position(|it| !self.dead.contains(it)));
+                row.rotate_left(home.unwrap_or(0));
+            }
+        }
         Ok(OwnerTable::new(self.replicas, rows.into_iter().flatten().collect())?)
     }
 

@@ -5,12 +5,24 @@ use super::{
     shares::Targets,
 };
 
-/// Gives every member its share, and fills vacancies.
-pub(super) fn balance(draft: &mut Draft, rule: &impl Rule, targets: &Targets) {
-    level(draft, rule, &targets.best, rule.fair_price());
+/// Gives every member its share, and fills vacancies. It may cost `fair_price` per vnode to bring a member that is within its bounds to
+/// its best.
+pub(super) fn balance(draft: &mut Draft, rule: &impl Rule, targets: &Targets, fair_price: i64) {
+    level(draft, rule, &targets.best, fair_price);
     // The best may not be worth its price and not even possible. The bounds around it always are: see `Shares`.
     level(draft, rule, &targets.most, i64::MAX);
     level(draft, rule, &targets.least, i64::MAX);
+}
+
+/// Shifts what can pass straight from members above their target to those below theirs, the cheapest first.
+pub(super) fn shift_directly(draft: &mut Draft, rule: &impl Rule, targets: &[usize]) {
+    let mut excess = excess(draft, rule, targets);
+    for price in 0..=2 {
+        while let Some(chunk) = best_chunk(draft.stretches(), &excess, rule, price) {
+            draft.shift(rule, &chunk.vnodes, chunk.from, chunk.to);
+            settle(&mut excess, chunk.from, chunk.to, chunk.vnodes.len());
+        }
+    }
 }
 
 /// Shifts vnodes from members above their target, and from vacancies, to members below theirs, until there are none of
@@ -21,11 +33,7 @@ pub(super) fn balance(draft: &mut Draft, rule: &impl Rule, targets: &Targets) {
 /// path of one step that many neighbouring vnodes take together; of these, the one that tears the fewest stretches
 /// apart goes first. Longer paths, on which members hand on what they get, are only searched when chunks run out.
 fn level(draft: &mut Draft, rule: &impl Rule, targets: &[usize], limit: i64) {
-    let mut excess: Vec<i64> = draft.accounts(rule).into_iter().map(|held| held as i64).collect();
-    for (excess, target) in excess.iter_mut().zip(targets) {
-        *excess -= *target as i64;
-    }
-    let mut price = None;
+    let (mut excess, mut price) = (excess(draft, rule, targets), None);
     while excess.iter().any(|excess| *excess > 0) && excess.iter().any(|excess| *excess < 0) {
         if let Some(chunk) = price.and_then(|price| best_chunk(draft.stretches(), &excess, rule, price)) {
             draft.shift(rule, &chunk.vnodes, chunk.from, chunk.to);
@@ -47,6 +55,12 @@ fn level(draft: &mut Draft, rule: &impl Rule, targets: &[usize], limit: i64) {
     }
 }
 
+/// How much each member holds beyond its target, followed by the vacancies.
+fn excess(draft: &Draft, rule: &impl Rule, targets: &[usize]) -> Vec<i64> {
+    let targets = targets.iter().chain([&0]);
+    draft.accounts(rule).into_iter().zip(targets).map(|(held, target)| held as i64 - *target as i64).collect()
+}
+
 fn settle(excess: &mut [i64], from: u16, to: u16, vnodes: usize) {
     excess[usize::from(from)] -= vnodes as i64;
     excess[usize::from(to)] += vnodes as i64;
@@ -54,7 +68,7 @@ fn settle(excess: &mut [i64], from: u16, to: u16, vnodes: usize) {
 
 /// How much the cost of a stretch changes, per vnode, if its row becomes `shifted`.
 pub(super) fn added_cost(rule: &impl Rule, stretch: &Stretch, shifted: &Row) -> i64 {
-    rule.cost(&stretch.before, shifted) - rule.cost(&stretch.before, &stretch.now)
+    rule.cost(stretch, shifted) - rule.cost(stretch, &stretch.now)
 }
 
 /// How many more breaks there are between a stretch and its neighbour if its row becomes `shifted`: -1, 0 or 1.

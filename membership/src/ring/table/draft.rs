@@ -19,6 +19,8 @@ pub(super) struct Stretch {
     pub(super) vnodes: usize,
     pub(super) before: Row,
     pub(super) now: Row,
+    /// The owner that should stay, and come first.
+    pub(super) pinned: Option<u16>,
 }
 
 /// All stretches in vnode order. Their number, not that of the vnodes, is what editing takes time for.
@@ -29,21 +31,25 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// A draft of rows with these owners, in order of preference. Owners that may not stay give way to vacancies.
-    pub(super) fn new(rows: impl Iterator<Item = Vec<u16>>, shares: &Shares) -> Self {
-        let rows: Vec<Row> = rows
-            .map(|owners| Row::new(&owners, owners.first().copied().unwrap_or(shares.vacant())))
-            .collect();
+    /// A draft of rows with these owners, in order of preference. Owners that may not stay give way to vacancies, but
+    /// no first one if it `keeps_homes`.
+    pub(super) fn new(rows: impl Iterator<Item = Vec<u16>>, shares: &Shares, keeps_homes: bool) -> Self {
+        let row = |mut owners: Vec<u16>| {
+            let first = owners.first().copied().unwrap_or(shares.vacant());
+            owners.retain(|owner| *owner != shares.vacant());
+            Row::new(&owners, first)
+        };
+        let rows: Vec<Row> = rows.map(row).collect();
         let mut excess: Vec<f64> = shares.targets.iter().map(|target| -target).collect();
         for owner in rows.iter().flat_map(Row::owners) {
             excess[usize::from(*owner)] += 1.0;
         }
         let mut stretches: Vec<Stretch> = Vec::new();
         for before in rows {
-            let now = before.fit(shares, &mut excess);
+            let now = before.fit(shares, &mut excess, keeps_homes);
             match stretches.last_mut() {
                 Some(last) if last.before == before && last.now == now => last.vnodes += 1,
-                _ => stretches.push(Stretch { vnodes: 1, before, now }),
+                _ => stretches.push(Stretch { vnodes: 1, before, now, pinned: None }),
             }
         }
         Self { stretches, members: shares.targets.len() }
@@ -79,6 +85,20 @@ impl Draft {
             if let Some(shifted) = rule.shift(&stretch.now, from, to) {
                 stretch.now = shifted;
             }
+        }
+    }
+
+    /// Pins the member that is `chosen` for each stretch, if that is one of its owners.
+    pub(super) fn pin(&mut self, chosen: impl Fn(&Stretch) -> Option<u16>) {
+        for stretch in &mut self.stretches {
+            let is_owner = |it: &u16| usize::from(*it) < self.members && stretch.now.owners().contains(it);
+            stretch.pinned = chosen(stretch).filter(is_owner);
+        }
+    }
+
+    pub(super) fn put_pinned_first(&mut self) {
+        for stretch in &mut self.stretches {
+            stretch.now.first = stretch.pinned.unwrap_or(stretch.now.first);
         }
     }
 
@@ -125,15 +145,18 @@ impl Row {
     }
 
     /// Drops the owners that are too many for the row or for their zone, those with an excess first.
-    fn fit(&self, shares: &Shares, excess: &mut [f64]) -> Self {
+    fn fit(&self, shares: &Shares, excess: &mut [f64], keeps_first: bool) -> Self {
         let mut owners = self.owners().to_vec();
         loop {
             let in_zone = |zone| owners.iter().filter(|owner| shares.zone(**owner) == zone).count();
             let too_long = owners.len() > shares.replicas;
             let misfits =
                 (0..owners.len()).filter(|i| too_long || in_zone(shares.zone(owners[*i])) > shares.zone_cap);
+            let misfits = misfits.filter(|i| !keeps_first || owners[*i] != self.first);
             // Of several with an excess always the same: neighbouring rows should stay alike.
             let lack = |i: &usize| -excess[usize::from(owners[*i])].min(0.0);
+            // Beside homes that stay, all of them may lack some, and would take turns from row to row.
+            let lack = |i: &usize| if keeps_first { lack(i).ceil().min(1.0) } else { lack(i) };
             let Some(worst) = misfits.min_by(|a, b| lack(a).total_cmp(&lack(b))) else { break };
             excess[usize::from(owners.remove(worst))] -= 1.0;
         }

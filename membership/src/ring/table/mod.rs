@@ -4,15 +4,17 @@
 //!
 //! 1. every vnode has distinct owners, not too many of them in one zone;
 //! 2. members hold what their capacity entitles them to (see [`targets`]), within 3 % or a vnode;
-//! 3. a change moves as few replicas as that allows: mostly just what the members that gain are to gain;
-//! 4. neighbouring vnodes look alike, so that clients see few slot ranges;
-//! 5. every member comes first in its part of the vnodes it owns.
+//! 3. so do their *homes*, the vnodes in which they come first, whatever the zones: a full cache keeps a cold key only there;
+//! 4. a change moves as few replicas and homes as that allows: mostly just what the members that gain are to gain;
+//! 5. neighbouring vnodes look alike, so that clients see few slot ranges.
 //!
 //! ```text
-//! previous table -> Draft -> balance owners -> balance firsts -> OwnerTable
-//!                              ^                 ^
-//!        members -> Shares -> Targets           Targets
+//! previous table -> Draft -> choose heirs -> balance owners -> balance homes -> OwnerTable
 //! ```
+//!
+//! A member can be the home only of a vnode that it owns. So those who gain homes first become owners where others lose homes.
+//! Otherwise homes would have to pass through other members, which need room for both their old and their new cold keys meanwhile.
+//! Where only a swap of replicas avoids that, as when a zone loses a member, it is worth the swap.
 //!
 //! Equal inputs give equal tables: there is no randomness in it. The table is data that travels in the ring record and
 //! nobody but the proposer of a change computes it, so other versions may place differently.
@@ -28,10 +30,10 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use balance::balance;
+use balance::{balance, shift_directly};
 use draft::Draft;
 pub(super) use fill::fill;
-use rule::{Firsts, Owners};
+use rule::{Heirs, Homes, Owners};
 use shares::{Shares, Targets};
 use shoal_proto::types::{InvalidRecord, MAX_MEMBERS, MAX_REPLICAS, MAX_VNODES, Member, OwnerTable};
 pub use slots::{OwnedSlots, slot_ranges};
@@ -71,15 +73,15 @@ pub fn found(members: &[Member], replicas: usize, vnodes: u16) -> Result<OwnerTa
         return Err(InvalidRecord::Vnodes(vnodes.into()).into());
     }
     let mut count = replicas.max(1).min(members.len());
-    let mut table = lay_out(&members[..count], replicas, (0..vnodes).map(|_| Vec::new()))?;
+    let mut table = grow(&members[..count], replicas, (0..vnodes).map(|_| Vec::new()))?;
     // Growing mixes the members. Laid out at once, the ranges would be longer still, but each member would share its
     // vnodes with few others: they alone would take its load when it dies, and a later leave would have to move more
     // than the leaver's share because those who may not take a vnode are the ones that lack some.
     while count < members.len() {
         count = members.len().min(count + count.div_ceil(4));
-        table = lay_out(&members[..count], replicas, table.rows().map(<[u16]>::to_vec))?;
+        table = grow(&members[..count], replicas, table.rows().map(<[u16]>::to_vec))?;
     }
-    Ok(table)
+    lay_out(members, replicas, table.rows().map(<[u16]>::to_vec), false)
 }
 
 /// The table for `members` and `replicas` that differs least from the previous one.
@@ -98,11 +100,28 @@ pub fn edit(previous: Previous<'_>, members: &[Member], replicas: usize) -> Resu
     if unknown || uncovered || kept.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(TableError::Places);
     }
-    lay_out(
-        members,
-        replicas,
-        table.rows().map(|row| row.iter().filter_map(|owner| places[usize::from(*owner)]).collect()),
-    )
+    let vacant = members.len() as u16;
+    let row = |row: &[u16]| row.iter().map(|owner| places[usize::from(*owner)].unwrap_or(vacant)).collect();
+    let rows: Vec<Vec<u16>> = table.rows().map(row).collect();
+    let plain = lay_out(members, replicas, rows.iter().cloned(), false)?;
+    let (moved, gained) = moved_homes(&rows, &plain, members.len());
+    // A few more come of whole vnodes.
+    if moved <= gained + 1 + gained / 20 {
+        return Ok(plain);
+    }
+    let swapped = lay_out(members, replicas, rows.iter().cloned(), true)?;
+    Ok(if moved_homes(&rows, &swapped, members.len()).0 < moved { swapped } else { plain })
+}
+
+/// How many of the `old` rows get another home in `new`, and how many homes its `members` gain on balance.
+fn moved_homes(old: &[Vec<u16>], new: &OwnerTable, members: usize) -> (usize, usize) {
+    let (mut moved, mut gains) = (0, vec![0_isize; members + 1]);
+    for (old, new) in old.iter().zip(new.rows()).filter(|(old, new)| old[0] != new[0]) {
+        moved += 1;
+        gains[usize::from(old[0])] -= 1;
+        gains[usize::from(new[0])] += 1;
+    }
+    (moved, gains.into_iter().map(|gain| gain.max(0).unsigned_abs()).sum())
 }
 
 /// Where each member of `before` stands in `after`, found by name: the places of a [`Previous`]. A node that was
@@ -121,6 +140,12 @@ pub fn places(before: &[Member], after: &[Member]) -> Vec<Option<u16>> {
 /// Those of [`found`].
 pub fn targets(members: &[Member], replicas: usize, vnodes: u16) -> Result<Vec<f64>, TableError> {
     Ok(shares(members, replicas, vnodes.into())?.targets)
+}
+
+/// Of how many of `vnodes` each member should be the home.
+pub(super) fn home_targets(members: &[Member], vnodes: usize) -> Vec<f64> {
+    let capacity: u64 = members.iter().map(|member| u64::from(member.capacity)).sum();
+    members.iter().map(|member| vnodes as f64 * f64::from(member.capacity) / capacity as f64).collect()
 }
 
 /// Whether some vnode has more owners in one zone than a new table for these members would give it.
@@ -147,25 +172,51 @@ fn shares(members: &[Member], replicas: usize, vnodes: usize) -> Result<Shares, 
     Ok(Shares::new(members, replicas.min(members.len()), vnodes))
 }
 
-/// Lays out a table whose rows had these owners, in order of preference, so far.
+/// Lays out a table whose rows had these owners, in order of preference, so far. One that has left is a vacancy. See [`Owners`] for `swaps`.
 fn lay_out(
+    members: &[Member],
+    replicas: usize,
+    rows: impl ExactSizeIterator<Item = Vec<u16>>,
+    swaps: bool,
+) -> Result<OwnerTable, TableError> {
+    let vnodes = rows.len();
+    let shares = shares(members, replicas, vnodes)?;
+    let (owners, homes) = (Owners { shares: &shares, swaps }, Homes { vacant: shares.vacant() });
+    let mut draft = Draft::new(rows, &shares, true);
+    let held = draft.holdings(&owners);
+    let of_owners = Targets::new(&shares.targets, &held, vnodes * shares.replicas);
+    let of_homes = Targets::new(&home_targets(members, vnodes), &draft.holdings(&homes), vnodes);
+
+    let gains =
+        Vec::from_iter(of_owners.best.iter().zip(held).map(|(best, held)| *best as i64 - held as i64));
+    shift_directly(&mut draft, &Heirs { owners: &owners, homes: &homes, gains }, &of_homes.best);
+    draft.pin(|stretch| Some(stretch.now.first));
+    balance(&mut draft, &owners, &of_owners, 1);
+
+    // With the owners known, a better choice of homes may show.
+    draft.pin(|stretch| Some(stretch.before.first));
+    draft.put_pinned_first();
+    balance(&mut draft, &homes, &of_homes, 1);
+    Ok(OwnerTable::new(shares.replicas, draft.places())?)
+}
+
+/// One step in the layout of a new cluster. No home has keys yet, so they go wherever that leaves the ranges long.
+fn grow(
     members: &[Member],
     replicas: usize,
     rows: impl ExactSizeIterator<Item = Vec<u16>>,
 ) -> Result<OwnerTable, TableError> {
     let vnodes = rows.len();
     let shares = shares(members, replicas, vnodes)?;
-    let mut draft = Draft::new(rows, &shares);
-
-    let owners = Owners { shares: &shares };
+    let (owners, homes) = (Owners { shares: &shares, swaps: false }, Homes { vacant: shares.vacant() });
+    let mut draft = Draft::new(rows, &shares, false);
     let held = draft.holdings(&owners);
-    balance(&mut draft, &owners, &Targets::new(&shares.targets, &held, vnodes * shares.replicas));
+    balance(&mut draft, &owners, &Targets::new(&shares.targets, &held, vnodes * shares.replicas), 1);
 
-    let firsts = Firsts { vacant: shares.vacant() };
+    draft.pin(|it| (it.before.owners() == it.now.owners()).then_some(it.before.first));
     let ideals: Vec<f64> =
         draft.holdings(&owners).iter().map(|held| *held as f64 / shares.replicas as f64).collect();
-    let held = draft.holdings(&firsts);
-    balance(&mut draft, &firsts, &Targets::new(&ideals, &held, vnodes));
-
+    let targets = Targets::new(&ideals, &draft.holdings(&homes), vnodes);
+    balance(&mut draft, &homes, &targets, 0);
     Ok(OwnerTable::new(shares.replicas, draft.places())?)
 }

@@ -91,8 +91,9 @@ fn check(table: &OwnerTable, members: &[Member], replicas: usize) {
     for (member, (held, target)) in held.iter().zip(&targets).enumerate() {
         assert!(near(*held, *target), "member {member} holds {held} instead of {target}");
     }
-    for (member, (first, held)) in firsts(table, members.len()).into_iter().zip(held).enumerate() {
-        let ideal = held as f64 / replicas as f64;
+    let capacity: u32 = members.iter().map(|member| member.capacity).sum();
+    for (member, first) in firsts(table, members.len()).into_iter().enumerate() {
+        let ideal = f64::from(table.vnodes()) * f64::from(members[member].capacity) / f64::from(capacity);
         assert!(near(first, ideal), "member {member} comes first in {first} instead of {ideal} vnodes");
     }
 }
@@ -139,6 +140,18 @@ fn check_change(table: &OwnerTable, before: &[Member], after: &[Member], factor:
         after.len()
     );
     new
+}
+
+/// Homes that move, and those that have to: the sum of what members gain.
+fn moved_homes(old: &OwnerTable, new: &OwnerTable, places: &[Option<u16>]) -> (usize, usize) {
+    let (mut moved, mut gains) = (0, BTreeMap::<Option<u16>, i64>::new());
+    for (from, to) in old.rows().zip(new.rows()).map(|(old, new)| (places[usize::from(old[0])], Some(new[0])))
+    {
+        moved += usize::from(from != to);
+        *gains.entry(from).or_default() -= 1;
+        *gains.entry(to).or_default() += 1;
+    }
+    (moved, gains.values().map(|gain| (*gain).max(0) as usize).sum())
 }
 
 fn shapes() -> impl Iterator<Item = (usize, bool)> {
@@ -202,6 +215,13 @@ fn first_owners_are_balanced_at_thirty_nodes() {
     let (members, table) = grown(30, 1, false);
     let fair = f64::from(VNODES) / members.len() as f64;
     assert!(firsts(&table, members.len()).into_iter().all(|first| (first as f64 / fair - 1.0).abs() <= 0.07));
+}
+
+#[test]
+fn homes_follow_capacity_where_zones_or_the_number_of_copies_leave_no_choice_of_owners() {
+    let homes = |members: &[Member]| firsts(&found(members, REPLICAS, VNODES).unwrap(), members.len());
+    assert_eq!(homes(&[member(0, 0, 100), member(1, 0, 100), member(2, 0, 200)]), [256, 256, 512]);
+    assert!(homes(&cluster(4, 3, false)).into_iter().all(|homes| near(homes, 256.0)));
 }
 
 #[test]
@@ -360,6 +380,31 @@ proptest! {
             let new = change(&table, &before, &members, replicas);
             check(&new, &members, replicas);
             table = new;
+        }
+    }
+
+    /// A member that gains some homes and loses others needs room for both while the change lasts.
+    #[test]
+    fn homes_move_straight_to_the_members_that_gain_and_not_at_all_for_another_number_of_copies(
+        size in 3..9_usize,
+        zones in prop::sample::select(vec![1, 3]),
+        unequal: bool,
+    ) {
+        let all = cluster(size + 1, zones, unequal);
+        let (members, table) = (&all[..size], found(&all[..size], REPLICAS, VNODES).unwrap());
+        let mut replaced = members.to_vec();
+        replaced.push(Member { node_id: all[size].node_id.clone(), ..replaced[1].clone() });
+        replaced.remove(1);
+        let (mut rest, mut larger) = (members.to_vec(), members.to_vec());
+        rest.remove(size / 2);
+        larger[0].capacity *= 2;
+        let changes = [&all[..], &replaced, &rest, &larger].map(|after| (after, REPLICAS));
+        for (after, replicas) in changes.into_iter().chain([(members, 2), (members, 4)]) {
+            let new = change(&table, members, after, replicas);
+            check(&new, after, replicas);
+            let (moved, needed) = moved_homes(&table, &new, &places(members, after));
+            prop_assert!(moved <= needed + 1 + needed / 20, "{} moved, {} needed", moved, needed);
+            prop_assert!(after != members || needed == 0);
         }
     }
 
