@@ -81,6 +81,7 @@ pub const SITUATIONS: &[&str] = &[
     "value moved to flash",
     "value returned from flash",
     "value sent straight from the store",
+    "values handed to their heir",
     "vnodes share a round",
     "vote of an empty owner not counted",
     "write came after its time was sealed",

@@ -192,6 +192,9 @@ impl LocalReplica {
             ),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
+            Request::GetBequest(call) => Reply::GetBequest(
+                self.vnodes.standing.lock().bequest.progress(call.change).filter(|_| self.cluster_evicts()),
+            ),
             Request::GetAbsent(_) => {
                 Reply::GetAbsent(Vec::from_iter(self.vnodes.standing.lock().absentees.verdicts.clone()))
             }

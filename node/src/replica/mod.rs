@@ -22,6 +22,7 @@
 mod absentees;
 mod activity;
 mod batch;
+mod bequest;
 mod declined;
 mod dispatch;
 mod doubts;

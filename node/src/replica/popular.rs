@@ -5,6 +5,7 @@ use super::{
     LocalReplica, Replicas,
     local::owns,
     owners::{home, without_cold_keys},
+    refetch::Page,
     sole_hits::SoleHits,
 };
 use crate::limits;
@@ -112,7 +113,7 @@ impl Replicas {
         let state = &self.local.vnodes.popularity;
         while !keys.is_empty()
             && state.has_budget(Instant::now())
-            && let Some((answered, bytes)) = self.refetch(peer, keys).await
+            && let Some(Page { answered, bytes, .. }) = self.refetch(peer, keys).await
         {
             let cost = bytes.max(answered * limits::REFETCH_LEAST_BYTES);
             state.spend(cost, self.peers.cores.count(), Instant::now());
@@ -126,7 +127,7 @@ impl Replicas {
             keys.iter().all(|it| self.local.takes_part_in_refetch(&self.local.cluster.glance(), it.key.0));
         let mut lacking = &self.local.keep_popular(keys, true)[..];
         while !lacking.is_empty()
-            && let Some((answered, _)) = self.refetch(peer, lacking).await
+            && let Some(Page { answered, .. }) = self.refetch(peer, lacking).await
         {
             lacking = &lacking[answered..];
         }

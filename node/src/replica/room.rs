@@ -1,6 +1,6 @@
 //! What nodes tell each other of their room for spared keys, and of their part in a change of members.
 
-use super::{LocalReplica, Replicas, absentees::Absentees, starts::Starts};
+use super::{LocalReplica, Replicas, absentees::Absentees, bequest::Bequest, starts::Starts};
 use crate::{runtime_config::MemorySettings, store::Footprint};
 use futures::future::join_all;
 use shoal_peer::message::{Capacity, GetCapacity, GetProgress, Progress};
@@ -39,6 +39,7 @@ impl From<Capacity> for Room {
 #[derive(Debug, Default)]
 pub(crate) struct Standing {
     pub(crate) progress: Progress,
+    pub(crate) bequest: Bequest,
     pub(crate) last_shortage: Option<Shortage>,
     pub(crate) absentees: Absentees<tokio::time::Instant>,
     pub(super) starts: Starts,

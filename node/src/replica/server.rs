@@ -335,8 +335,8 @@ impl Handler for Parts {
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
             AnnounceStop, CloseUndoLog, ConfirmWrites, ConfirmWritesSince, Dial, GetEntries, GetPauses,
-            GetStartId, HandOverPopular, KeepPop, Lead, ListChanges, ListKeys, OpenUndoLog, ReadUndoLog,
-            Refetch, ReportHits, SeesAbsent,
+            GetStartId, HandOverPopular, HandOverValues, KeepPop, Lead, ListChanges, ListKeys, OpenUndoLog,
+            ReadUndoLog, Refetch, ReportHits, SeesAbsent,
         };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
@@ -395,6 +395,11 @@ impl Handler for Parts {
                 let (replicas, peer) = (self.replicas(), peer.clone());
                 let taken =
                     async move { Reply::HandOverPopular(replicas.inherit_popular(&peer, call.keys).await) };
+                return Served::Later(self.in_background(taken));
+            }
+            (HandOverValues(call), _) => {
+                let (replicas, peer) = (self.replicas(), peer.clone());
+                let taken = async move { Reply::HandOverValues(replicas.inherit(&peer, call.keys).await) };
                 return Served::Later(self.in_background(taken));
             }
             (Refetch(call), _) => {

@@ -14,7 +14,7 @@
 //!
 //! | Phase | Reads ask | Writes need their level among | Ends when |
 //! |---|---|---|---|
-//! | 1 | old owners | old and new | every acknowledged write is on a quorum of each vnode's new owners |
+//! | 1 | old owners | old and new | every acknowledged write is on a quorum of each vnode's new owners, and the living old ones have handed their values to the new homes |
 //! | 2 | new owners | new and old | N − R + 1 old owners of every moved vnode have adopted this record; after 3 s, as many new ones will do |
 //! | 3 | new owners | new | |
 //!
@@ -35,6 +35,7 @@ use crate::{
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, LogGate, hooks::sometimes, ring::change};
+use shoal_peer::message::{GetBequest, PeerError};
 use shoal_proto::types::{Phase, ReplicaAnswer, ReplicaOp, RingRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,6 +74,8 @@ struct Watch {
     adopted: BTreeSet<u16>,
     /// When new owners were last heard of.
     heard: BTreeMap<u16, Instant>,
+    /// How far each old owner has come in handing over its values, and since when.
+    bequests: BTreeMap<u16, ((u64, u64), Instant)>,
 }
 
 /// What becomes of a change while the old owners are read.
@@ -148,6 +151,7 @@ impl Handovers {
         let next = match record.phase() {
             Phase::WriteBothReadOld => match self.judge(view, watch).await {
                 Verdict::Wait => return,
+                Verdict::Advance if self.awaits_values(view, watch).await => return,
                 Verdict::Advance => change::advance(&record),
                 Verdict::Abandon => {
                     sometimes("change of members given up");
@@ -237,6 +241,40 @@ impl Handovers {
         }
     }
 
+    /// Whether an old owner is still handing values to their new homes (`second_copies/heirs.rs`). No quorum depends on those, so the
+    /// change goes on without an owner that is down, or gets no further.
+    async fn awaits_values(&self, view: &ClusterView, watch: &mut Watch) -> bool {
+        let Some(handover) = watch.record.handover().filter(|_| self.replicas.local.cluster_evicts()) else {
+            return false;
+        };
+        let rows = watch.record.table().rows().zip(handover.table.rows());
+        let mut owners =
+            BTreeSet::from_iter(rows.filter(|(old, new)| old != new).flat_map(|it| it.0).copied());
+        // By gossip alone: one that only this node cannot reach may well reach its heirs.
+        owners.retain(|owner| view.nodes().get(&view.member(*owner).node_id).is_some_and(|it| it.live));
+        let call = GetBequest { change: handover.began };
+        let ask = |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), ANSWER);
+        let mut awaits = false;
+        for (owner, reply) in owners.iter().zip(join_all(Vec::from_iter(owners.iter().map(ask))).await) {
+            let progress = match reply {
+                Ok(None) | Err(PeerError::UnknownCall) => continue,
+                Ok(Some(progress)) => progress,
+                Err(PeerError::NoReply) => (0, 0),
+            };
+            let furthest = watch.bequests.entry(*owner).or_insert((progress, Instant::now()));
+            if progress > furthest.0 {
+                *furthest = (progress, Instant::now());
+            }
+            if furthest.1.elapsed() <= self.patience {
+                awaits = true;
+            } else if let Some(held_back) = self.complaints.lock().pass(Instant::now()) {
+                let node = &view.member(*owner).node_id;
+                tracing::warn!(%node, held_back, "an owner does not hand over its cold keys: the change of members goes on without them");
+            }
+        }
+        awaits
+    }
+
     /// Whether all new owners hold what they need to be read.
     async fn have_joined(&self, view: &ClusterView, watch: &mut Watch) -> bool {
         if mutant::trusts_new_owners() {
@@ -269,7 +307,8 @@ impl Handovers {
 
 impl Watch {
     fn new(record: Arc<RingRecord>) -> Self {
-        Self { record, since: Instant::now(), adopted: BTreeSet::new(), heard: BTreeMap::new() }
+        let (adopted, heard, bequests) = Default::default();
+        Self { record, since: Instant::now(), adopted, heard, bequests }
     }
 
     /// Whether the old owners are no longer needed.

@@ -1,13 +1,13 @@
 //! Begins the changes that nobody asks for: others take the place of dead members, and once all are back, shares are evened out.
 
-use super::{Obstacle, OutOfReach, Planner, RingEditor, Wishes, healing, lease, plan, turn};
+use super::{Obstacle, OutOfReach, Planner, RingEditor, Wishes, ask_voters, healing, lease, plan, turn};
 use crate::limits;
 use shoal_membership::{
     ClusterView, LogGate,
     hooks::sometimes,
     ring::change::{self, ChangeError},
 };
-use shoal_peer::message::Absent;
+use shoal_peer::message::{Absent, GetBequest};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::Instant;
@@ -58,8 +58,22 @@ impl<'a> Healer<'a> {
                 self.change(self.planner.wishes(None).await).await;
             } else if now - calm.1 > CALM + turn(&view) {
                 calm.1 = now;
-                self.change(Wishes { rebalances: true, ..Wishes::default() }).await;
+                if !self.would_lose_cold_keys(&view).await {
+                    self.change(Wishes { rebalances: true, ..Wishes::default() }).await;
+                }
             }
+        }
+    }
+
+    /// Whether shares are uneven in a full cache, and a member may run 0.1.5, which hands over no cold keys. That release ignores
+    /// capacity in placing homes, so each upgrade would otherwise move them halfway through.
+    async fn would_lose_cold_keys(&self, view: &ClusterView) -> bool {
+        let replicas = &self.planner.replicas;
+        match view.record().filter(|it| replicas.local.cluster_evicts() && change::is_lopsided(it)) {
+            Some(record) => {
+                ask_voters(replicas, record, GetBequest { change: 0 }, LOOK).await.iter().any(Result::is_err)
+            }
+            None => false,
         }
     }
 

@@ -5,10 +5,11 @@ use super::{IDLE, partner};
 use crate::{
     limits,
     replica::{Replicas, owners},
+    store::Store,
 };
 use futures::future::join_all;
 use shoal_membership::ClusterView;
-use shoal_peer::message::{HandOverPopular, PeerError, PopularKey};
+use shoal_peer::message::{HandOverPopular, HashedKey, PeerError, PopularKey};
 use shoal_proto::types::Vnode;
 use std::{
     collections::BTreeMap,
@@ -40,7 +41,7 @@ pub(super) async fn follow_owners(replicas: &Replicas) {
         done.retain(|vnode, owners| view.is_owner(*vnode) && *owners == fingerprint(&view, *vnode));
         let (mut due, mut is_complete) = (BTreeMap::<u16, Vec<Vnode>>::new(), true);
         for vnode in view.my_vnodes().into_iter().filter(|vnode| !done.contains_key(vnode)) {
-            if !local.takes_part_in_refetch(&view, vnode) {
+            if view.is_changing(vnode) || !local.takes_part_in_refetch(&view, vnode) {
                 is_complete = false;
             } else if let Some(partner) = partner(&view, vnode) {
                 due.entry(partner).or_default().push(vnode);
@@ -82,17 +83,26 @@ async fn hand_over(
     to: u16,
     vnodes: &[Vnode],
 ) -> usize {
+    let popular = |key: HashedKey| Some(PopularKey { key, hits: local.store.popular_hits(key.1)? });
+    let send = |keys| peers.ask(&view.member(to).node_id, HandOverPopular { keys }, TIMEOUT);
+    send_pages(&local.store, vnodes, popular, send).await
+}
+
+/// Sends what it `picks` of the values of `vnodes`, until a page is not taken. Returns how many of the vnodes are done.
+pub(super) async fn send_pages<K, F: Future<Output = Result<bool, PeerError>>>(
+    store: &Store,
+    vnodes: &[Vnode],
+    picks: impl Fn(HashedKey) -> Option<K>,
+    send: impl Fn(Vec<K>) -> F,
+) -> usize {
     let (mut keys, mut taken, mut walked, mut after) = (Vec::new(), 0, 0, None);
     while let Some(&vnode) = vnodes.get(walked) {
-        let hashes = local.store.hashes(vnode, after, limits::REFETCH_KEYS);
-        let popular =
-            |hash: &u64| Some(PopularKey { key: (vnode, *hash), hits: local.store.popular_hits(*hash)? });
-        keys.extend(hashes.iter().filter_map(popular));
+        let hashes = store.hashes(vnode, after, limits::REFETCH_KEYS);
+        keys.extend(hashes.iter().filter_map(|hash| picks((vnode, *hash))));
         after = hashes.get(limits::REFETCH_KEYS - 1).copied();
         walked += usize::from(after.is_none());
         if keys.len() >= limits::REFETCH_KEYS || (walked == vnodes.len() && !keys.is_empty()) {
-            let call = HandOverPopular { keys: std::mem::take(&mut keys) };
-            match peers.ask(&view.member(to).node_id, call, TIMEOUT).await {
+            match send(std::mem::take(&mut keys)).await {
                 Ok(true) => taken = walked,
                 Ok(false) | Err(PeerError::NoReply) => return taken,
                 Err(PeerError::UnknownCall) => break,

@@ -3,6 +3,7 @@
 //! ```text
 //! hits -> the store marks a key as popular -> reports: to its partner -> replica/popular.rs: keep it, or refetch it
 //! an owner goes or comes                   -> handover: all popular keys of its vnodes, the same way
+//! another owner is to be the home          -> heirs: all values of its vnodes
 //! ```
 //!
 //! `replica/owners.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. None of this
@@ -10,6 +11,7 @@
 
 mod evictions;
 mod handover;
+mod heirs;
 mod reports;
 mod roles;
 
@@ -21,7 +23,7 @@ use crate::{
     region::Regions,
     replica::{Replicas, owners},
 };
-use futures::future::join4;
+use futures::future::{join, join4};
 use shoal_membership::ClusterView;
 use shoal_proto::types::Vnode;
 use std::{sync::Arc, time::Duration};
@@ -44,7 +46,7 @@ pub(crate) async fn run(
         roles::follow(replicas),
         evictions::announce(replicas),
         reports::send_each(replicas, regions.as_deref(), &metrics),
-        replicas.peers.cores.in_background(handover::follow_owners(replicas)),
+        replicas.peers.cores.in_background(join(handover::follow_owners(replicas), heirs::follow(replicas))),
     );
     tokio::select! {
         biased;

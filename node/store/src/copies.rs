@@ -32,6 +32,11 @@ impl Store {
             .get_or_init(|| self.shards.lock_each().for_each(|mut shard| shard.share_keys(lists)));
     }
 
+    /// Makes the value with this hash an extra copy, unless this owner's present role keeps it.
+    pub fn demote(&self, vnode: Vnode, hash: u64) {
+        self.lock_shard(hash).demote(vnode, hash);
+    }
+
     /// About which part of the values of `keyspace` lies in the `chosen` vnodes; `None` if a sample has too few to tell.
     /// A full store holds more keys of a vnode whose home it is than of any other.
     #[must_use]

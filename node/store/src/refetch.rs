@@ -6,7 +6,8 @@
 //! 1. The target awaits the key before it asks. It stops when it gets or drops any version of the key, or tells a round that the
 //!    key is missing. It stores only a value that it still awaits.
 //! 2. Anti-entropy may never bring a sealed version again. So the source must have confirmed all sealed versions that the target
-//!    has dropped, unless the value is newer than those.
+//!    has dropped, unless the value is newer than those. That does not apply while a vnode changes its owners: no pass runs then, and the
+//!    next one begins anew.
 //! 3. A write or a round may have passed the target before it asked, and reach the source only afterwards. The source tells these by
 //!    the target's clock. It guards such a write, so that anti-entropy takes it to the target again, and it does not tell such a round
 //!    that the key is missing.

@@ -1,6 +1,8 @@
 //! An owner, the target, refetches a settled value that it has evicted. Meanwhile the key is replaced or deleted, anti-entropy raises
 //! the watermarks, both owners evict and forget what they may, and a round asks them whether the key is missing.
 //!
+//! A change of members may begin and end meanwhile. Its fence ends the pass and the refetch that are under way, and no pass runs under it.
+//!
 //! The third owner is left out: it holds nothing, or else it is the source.
 
 use crate::{
@@ -17,7 +19,7 @@ enum Sentence {
     CancelOnChange,
     /// or of which it tells a round that it is missing.
     CancelOnMiss,
-    /// The source must have confirmed what the target has sealed and dropped.
+    /// The source must have confirmed what the target has sealed and dropped, except in a change of members.
     SourceConfirmed,
     /// It guards a write that the target had seen,
     GuardLateWrite,
@@ -80,6 +82,7 @@ struct State {
     owners: [Owner; 2],
     refetch: Option<Refetch>,
     served: Clock,
+    is_changing: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -100,6 +103,8 @@ enum Step {
     Ask,
     Serve,
     Store,
+    /// A change of members begins or ends.
+    Change,
 }
 
 impl Without<Sentence> {
@@ -137,13 +142,18 @@ impl Model for Without<Sentence> {
             let writes = [false, true].map(|is_guarded| Step::Write { owner, is_guarded });
             writes.into_iter().chain(of_one.map(|step| step(owner)))
         });
-        each.chain([Step::Ask, Step::Serve, Step::Store]).collect()
+        each.chain([Step::Ask, Step::Serve, Step::Store, Step::Change]).collect()
     }
 
     fn after(&self, state: &State, step: Step) -> Option<State> {
         let (mut next, owners, only_if) = (*state, state.owners, |holds: bool| holds.then_some(()));
         let all_past = |mark| owners.iter().all(|it| it.mark >= mark);
         match step {
+            Step::Seal(_) | Step::List(_) if state.is_changing => return None,
+            Step::Change => {
+                (next.is_changing, next.refetch) = (!state.is_changing, None);
+                next.owners.iter_mut().for_each(|owner| (owner.listed, owner.is_mended) = (None, false));
+            }
             Step::Write { owner, is_guarded } => {
                 only_if(owners[owner].mark == Mark::Open)?;
                 self.take_new(&mut next, owner, is_guarded);
@@ -157,13 +167,15 @@ impl Model for Without<Sentence> {
             }
             Step::Seal(i) => next.owners[i].mark = owners[i].mark.max(Mark::Sealed),
             Step::List(i) => {
-                only_if(owners[i].mark == Mark::Sealed && owners[i].listed.is_none())?;
+                only_if(owners[i].mark >= Mark::Sealed && owners[i].listed.is_none())?;
                 next.owners[i].listed = Some(matches!(owners[i].held, Held::New { .. }));
             }
             Step::Mend(i) => {
                 only_if(!owners[i].is_mended)?;
                 next.owners[i].is_mended = true;
-                if (owners[i].listed?, owners[1 - i].listed?) == (false, true) {
+                if (owners[i].listed?, owners[1 - i].listed?) == (false, true)
+                    && owners[i].mark < Mark::Confirmed
+                {
                     self.take_new(&mut next, i, false);
                 }
             }
@@ -181,8 +193,10 @@ impl Model for Without<Sentence> {
             Step::Ask => {
                 let own = owners[TARGET];
                 only_if(state.refetch.is_none() && own.held != Held::Old)?;
-                let needs_confirmed =
-                    own.has_dropped_new && own.mark >= Mark::Sealed && self.has(Sentence::SourceConfirmed);
+                let needs_confirmed = own.has_dropped_new
+                    && own.mark >= Mark::Sealed
+                    && !state.is_changing
+                    && self.has(Sentence::SourceConfirmed);
                 let clock = Clock { write: own.has_had_new, round: own.told_missing.is_some() };
                 next.refetch = Some(Refetch { is_awaited: true, needs_confirmed, clock, answer: None });
             }

@@ -228,6 +228,11 @@ calls! {
     /// Whether the node may lack keys of these vnodes that it has had no room for, and that a quorum holds.
     98 LacksDeclined { vnodes: Vec<Vnode> } -> bool;
 
+    /// Names values that the node is to keep, each under the fence of its vnode. The reply comes after their refetch, and is false if that has failed.
+    100 HandOverValues { keys: Vec<(HashedKey, u64)> } -> bool;
+    /// How many vnodes and further pages the node has handed over in the `change` of members that began in that epoch; `None` if that was all.
+    101 GetBequest { change: u64 } -> Option<(u64, u64)>;
+
     /// A page of the keys of `owner`. If that is another node, this one asks it.
     130 ListKeys { owner: NodeId, listing: KeyListing, timeout: Duration } -> Listing;
     /// Whether the node has tried to reach `owner`, and has failed.

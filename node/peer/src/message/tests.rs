@@ -100,6 +100,8 @@ fn samples() -> Vec<(Request, Reply)> {
             NoteResume { node: NodeId::new("a").unwrap(), previous: 1, start: 2 }.into(),
             Reply::NoteResume(true),
         ),
+        (HandOverValues { keys: vec![((Vnode(1), 2), 3)] }.into(), Reply::HandOverValues(true)),
+        (GetBequest { change: 1 }.into(), Reply::GetBequest(Some((2, 3)))),
         (GetUnsaved.into(), Reply::GetUnsaved(Some((2, "full".into())))),
         (
             GetSymptoms.into(),

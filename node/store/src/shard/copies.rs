@@ -154,6 +154,18 @@ impl Shard {
         }
     }
 
+    /// See [`Store::demote`](crate::Store::demote).
+    pub(crate) fn demote(&mut self, vnode: Vnode, hash: u64) {
+        if let Some(Copies { lists, .. }) = &self.copies
+            && let Some(at) = self.entries.find_by_hash(vnode, hash).filter(|at| self.is_live(*at))
+            && ![SPARED, STUBS].contains(&self.entries.list(at))
+            && !self.is_outside_policy(at)
+            && !self.agreement.roles.of(vnode).keeps(record::is_quorum(self.entries.head(at)))
+        {
+            self.entries.move_first(at, lists.extra);
+        }
+    }
+
     /// The part of `capacity` that the policy manages.
     #[inline]
     pub(super) fn capacity_of_policy(&self, capacity: u64) -> u64 {

@@ -91,6 +91,7 @@ impl Shard {
         let is_known = rank.local_ballot().is_none()
             || evicted == Some(rank)
             || self.agreement.marks.of(place.vnode).confirmed >= Some(rank.stamp());
+        self.copies.iter_mut().for_each(|copies| copies.keeps_share = false);
         let (cause, allowance) = (Cause::Rebuild, Some(Allowance::Limit));
         is_known
             && matches!(

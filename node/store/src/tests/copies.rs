@@ -110,6 +110,25 @@ fn of_the_extra_copies_that_a_rebuild_brings_those_stay_that_were_read_on_their_
 }
 
 #[test]
+fn what_an_owner_has_handed_to_the_next_home_goes_before_its_own_values() {
+    for (policy, store) in each_by_use() {
+        let (own, handed) = (keys("own", VALUES / 4), keys("handed", VALUES / 2));
+        store.share_keys(|_| Role::Home);
+        write(&store, HERE, &own);
+        write(&store, THERE, &handed);
+        store.share_keys(|vnode| if vnode == THERE { Role::Other } else { Role::Home });
+        own.iter().for_each(|key| store.demote(HERE, store.hash(key)));
+        handed.iter().for_each(|key| store.demote(THERE, store.hash(key)));
+        let more = keys("more", VALUES / 2);
+        write(&store, HERE, &more);
+        write(&store, THERE, &keys("flood", 2 * VALUES));
+        store.check();
+        assert_eq!(count_held(&store, THERE, &handed), 0, "{policy}");
+        assert_eq!(count_held(&store, HERE, &[own, more].concat()), VALUES / 4 + VALUES / 2, "{policy}");
+    }
+}
+
+#[test]
 fn an_owner_that_becomes_the_home_keeps_what_were_its_extra_copies() {
     for (policy, store) in each_by_use() {
         let inherited = keys("inherited", VALUES / 100);

@@ -4,6 +4,7 @@ mod doubts;
 mod eviction;
 mod flash;
 mod full_nodes;
+mod homes;
 // Elsewhere a socket may take a whole reply.
 #[cfg(target_os = "linux")]
 mod large_replies;

@@ -1,0 +1,138 @@
+//! A cache that has evicted keeps its keys through changes of members, and each new home has those of the old one.
+
+use super::nothing_returns::{OFTEN, check_each};
+use crate::{
+    members::recovery::shoal,
+    support::{
+        child::run,
+        cluster::{TestCluster, eventually},
+    },
+};
+use shoal_node::store::{EvictionPolicy, MemoryPolicy};
+use shoal_proto::types::{Key, Vnode};
+
+const KEYS: usize = 200;
+
+/// So many members with three copies, and further `gateways`. All hold the keys `page:N`.
+async fn start(members: usize, gateways: usize) -> TestCluster {
+    let mut cluster = TestCluster::prepare(members + gateways, |config| {
+        config.seeds.truncate(members);
+        (config.vnodes, config.settle_step) = (16, OFTEN);
+    });
+    for i in 0..cluster.nodes.len() {
+        cluster.nodes[i].snapshot = Some(Default::default());
+        cluster.nodes[i].options.memory_policy = Some(MemoryPolicy::AllKeys(EvictionPolicy::Lru));
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    check_each(&cluster, (0, "ALL"), KEYS, "SET page:# value", "OK").await;
+    cluster
+}
+
+/// The vnode of a key, and its owners in the order of preference.
+fn owners(cluster: &TestCluster, key: &Key) -> (Vnode, Vec<usize>) {
+    let view = cluster.node(0).local().cluster.view();
+    let vnode = view.vnode_of(key.as_bytes()).unwrap();
+    let node =
+        |owner: &u16| cluster.nodes.iter().position(|it| it.config.node_id == view.member(*owner).node_id);
+    (vnode, view.owners(vnode).iter().filter_map(node).collect())
+}
+
+/// Leaves each key only on the owner at the `place` for its number, as eviction does once it is settled. Returns the keys with their
+/// holders, and whether those are the homes.
+async fn leave_one_copy(cluster: &TestCluster, place: impl Fn(usize) -> usize) -> Vec<(Key, usize, bool)> {
+    let mut left = Vec::new();
+    for number in 0..KEYS {
+        let key = Key::new(format!("page:{number}")).unwrap();
+        let (vnode, mut others) = owners(cluster, &key);
+        let holder = others.remove(place(number));
+        let local = cluster.node(holder).local();
+        let tag = local.store.peek(vnode, &key, local.now()).unwrap().rank().tag;
+        local.store.note_gap();
+        for store in others.into_iter().map(|other| cluster.node(other).local().store.clone()) {
+            eventually("the key is settled", async || store.watermarks(vnode).settled >= Some(tag)).await;
+            store.note_gap();
+            store.forget(vnode, &key, tag);
+        }
+        left.push((key, holder, place(number) == 0));
+    }
+    left
+}
+
+fn holds(cluster: &TestCluster, node: usize, key: &Key) -> bool {
+    let store = &cluster.node(node).local().store;
+    store.holds(owners(cluster, key).0, store.hash(key))
+}
+
+/// Runs a command on `node` that changes the members, while each key is on one of its three owners.
+async fn keeps_all_keys(cluster: &TestCluster, node: usize, command: &str) {
+    let keys = leave_one_copy(cluster, |number| number % 3).await;
+    let table = || cluster.node(0).local().cluster.view().record().unwrap().table().clone();
+    let (before, line) = (table(), format!("{command} --node {}", cluster.nodes[node].config.listen.grpc));
+    let said = run(&Vec::from_iter(line.split(' ')), b"").await;
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+    wait_changed(cluster).await;
+    assert_ne!(table(), before);
+    for (key, _, was_at_home) in keys {
+        let owners = owners(cluster, &key).1;
+        assert!(owners.iter().any(|owner| holds(cluster, *owner, &key)), "{key:?} is lost");
+        assert!(!was_at_home || holds(cluster, owners[0], &key), "{key:?} is not on its new home");
+    }
+}
+
+async fn wait_changed(cluster: &TestCluster) {
+    let is_over = async || cluster.node(0).local().cluster.view().record().unwrap().handover().is_none();
+    eventually("the change is over", is_over).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_keeps_all_keys() {
+    keeps_all_keys(&start(3, 1).await, 3, "join").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leave_keeps_all_keys() {
+    keeps_all_keys(&start(4, 0).await, 3, "leave").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fewer_copies_keep_all_keys() {
+    keeps_all_keys(&start(4, 0).await, 0, "replicas 2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_grows_takes_over_homes_with_their_keys_although_it_gains_no_vnode() {
+    let mut cluster = start(3, 0).await;
+    cluster.stop_node(2).await;
+    cluster.nodes[2].config.capacity = 400;
+    cluster.start_node(2).await;
+    cluster.wait_known().await;
+    keeps_all_keys(&cluster, 0, "plan --apply").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_ends_although_an_old_home_is_dead() {
+    let mut cluster = start(4, 0).await;
+    let keys = leave_one_copy(&cluster, |_| 0).await;
+    cluster.kill_node(3).await;
+    let remove = format!("remove {}", cluster.nodes[3].config.node_id);
+    eventually("it is removed", async || shoal(&cluster, &remove).await.code == Some(0)).await;
+    wait_changed(&cluster).await;
+    for (key, ..) in keys.iter().filter(|(_, holder, _)| *holder != 3) {
+        assert!(holds(&cluster, owners(&cluster, key).1[0], key), "{key:?} is not on its home");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_home_that_returns_gets_the_keys_of_its_stand_in() {
+    let mut cluster = start(3, 0).await;
+    let mut keys = leave_one_copy(&cluster, |_| 1).await;
+    keys.retain(|(key, ..)| owners(&cluster, key).1[0] == 2);
+    cluster.stop_node(2).await;
+    let is_missed = |i: usize| cluster.node(i).local().cluster.view().living().len() == 2;
+    eventually("the others stand in", async || is_missed(0) && is_missed(1)).await;
+    check_each(&cluster, (0, "ONE"), KEYS, "SET new:# value", "OK").await;
+    cluster.start_node(2).await;
+    assert!(!keys.is_empty());
+    eventually("the home has them", async || keys.iter().all(|(key, ..)| holds(&cluster, 2, key))).await;
+}
