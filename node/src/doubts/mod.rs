@@ -86,11 +86,7 @@ async fn forget_resolved(replicas: &Replicas) {
     let doubts = &replicas.local.vnodes.doubts;
     let mut added = doubts.added.subscribe();
     let forget = async |(owner, at): (NodeId, Instant)| {
-        // One that is away again keeps its doubts in its snapshot, or has lost their values.
-        if at.elapsed() >= limits::DOUBT_LINGER
-            && (!replicas.peers.is_up(&owner)
-                || replicas.get_doubts(&owner, &owner, ALL).await.is_some_and(|own| own.is_empty()))
-        {
+        if at.elapsed() >= limits::DOUBT_LINGER && has_resolved(replicas, &owner).await {
             doubts.forget_delivered(&owner, at);
         }
     };
@@ -102,4 +98,22 @@ async fn forget_resolved(replicas: &Replicas) {
             return;
         }
     }
+}
+
+/// Whether `owner` has no doubt, and no other member is about to deliver one. An owner that is away again keeps its doubts in its
+/// snapshot, or has lost their values.
+async fn has_resolved(replicas: &Replicas, owner: &NodeId) -> bool {
+    let view = replicas.local.cluster.view();
+    let others =
+        view.members().iter().map(|member| &member.node_id).filter(|it| ![owner, view.me()].contains(it));
+    // The owner comes last, so that it has what the others have delivered meanwhile.
+    for keeper in others.chain([owner]) {
+        if replicas.peers.is_up(owner)
+            && replicas.peers.is_up(keeper)
+            && !replicas.get_doubts(keeper, owner, ALL).await.is_some_and(|kept| kept.is_empty())
+        {
+            return false;
+        }
+    }
+    true
 }

@@ -20,6 +20,8 @@ enum Sentence {
     HalvesShow,
     /// An owner is not safe to stop until the others have resolved the doubts that it has raised.
     SafeToStop,
+    /// That includes the same doubt from another owner, which may deliver it later.
+    AllHaveDelivered,
 }
 
 #[derive(Clone, Copy, Default, Hash, PartialEq, Eq)]
@@ -169,6 +171,10 @@ impl Model for Rule {
                         && !owners[owner].is_in_doubt
                         && has_arrived,
                 )?;
+                only_if(
+                    owners.iter().all(|it| it.kept[owner] != Kept::Pending)
+                        || !has(Sentence::AllHaveDelivered),
+                )?;
                 owners[keeper].kept[owner] = Kept::Nothing;
             }
         }
@@ -208,6 +214,7 @@ fn no_sentence_of_the_rule_can_be_left_out() {
         (Linger, 3),
         (HalvesShow, 2),
         (SafeToStop, 3),
+        (AllHaveDelivered, 3),
     ];
     for (sentence, owners) in needed {
         assert_needed(sentence, "doubts", &Rule::new(owners, Some(sentence)), &Rule::new(owners, None));
