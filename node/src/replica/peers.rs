@@ -233,8 +233,12 @@ impl Peers {
 
     /// Whether this node has just begun to dial the member `target`, and does not know yet if it answers.
     pub(crate) fn is_new(&self, target: &NodeId) -> bool {
-        let is_new =
-            |peer: &Peer| peer.links.operations.iter().any(|it| it.is_new(crate::limits::DOWN_AFTER));
+        let is_new = |peer: &Peer| {
+            peer.links
+                .operations
+                .iter()
+                .any(|it| it.is_unproven(crate::limits::DOWN_AFTER) && it.dial_error().is_none())
+        };
         self.peers.read().get(target).is_none_or(is_new)
     }
 

@@ -284,13 +284,10 @@ impl Link {
         Duration::from_micros(self.last_delay.load(Ordering::Relaxed).into())
     }
 
-    /// Whether it was made less than `time` ago, and its first call has neither failed nor succeeded.
+    /// Whether it was made less than `time` ago, and has had no stream yet.
     #[must_use]
-    pub fn is_new(&self, time: Duration) -> bool {
-        !self.is_up()
-            && self.protocol().is_none()
-            && self.created.elapsed() < time
-            && self.dial_error.lock().is_none()
+    pub fn is_unproven(&self, time: Duration) -> bool {
+        !self.is_up() && self.protocol().is_none() && self.created.elapsed() < time
     }
 
     /// How late the peer is with its answers at `now`; zero if it is prompt.

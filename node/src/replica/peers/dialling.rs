@@ -21,6 +21,8 @@ const SAMPLES_OF_STARTING: u8 = 30;
 const DIAL: Duration = Duration::from_secs(3);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(400);
+/// For so long after its start, a node's calls may fail or take long although the member is well.
+const FIRST_CALLS: Duration = Duration::from_secs(5);
 /// An earlier error may be that of an old call.
 const CALLED_AGAIN: Duration = Duration::from_secs(1);
 
@@ -65,8 +67,14 @@ impl Peers {
         self.peers.read().get(member)?.links.all().find_map(|link| link.dial_error())
     }
 
-    /// Whether this node has tried to reach `member`, and has failed. One that it has not dialled yet, or that is slow, is not absent.
+    /// Whether this node has tried to reach `member`, and has failed. One that is only slow is not absent.
     pub(crate) async fn finds_absent(&self, member: &NodeId) -> bool {
+        // After its own start or pause, this node is the one that was away.
+        let has_returned = self.link_for(member, 0).is_unproven(FIRST_CALLS)
+            || self.cores.pauses.resumed().is_some_and(|at| at.elapsed() < limits::DOWN_AFTER);
+        if has_returned {
+            return self.is_refused(member);
+        }
         let (patience, began) = (limits::SOLE_COPY_PATIENCE, Instant::now());
         while let Some(left) = patience.checked_sub(began.elapsed()) {
             let link = self.link_for(member, 0);
@@ -173,5 +181,19 @@ mod tests {
         assert_eq!(undialled.judge(&cluster.view(), |_| false), [node_id(1)].into());
         cluster.observe_reachable(&node_id(2), false);
         assert!(undialled.judge(&cluster.view(), |_| false).is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_just_started_finds_no_silent_member_absent() {
+        use crate::assembly::testing::{TestNode, VNODES};
+        let (silent, began) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Instant::now());
+        let nodes = [TestNode::new(0, ""), TestNode::new(1, &silent.local_addr().unwrap().to_string())];
+        let table = shoal_proto::types::OwnerTable::new(2, [0, 1].repeat(VNODES.into()));
+        TestNode::form_cluster(&nodes, table.unwrap());
+        nodes[0].start();
+        while !nodes[0].peers().finds_absent(nodes[1].id()).await {
+            sleep(FIRST_PAUSE).await;
+        }
+        assert!(began.elapsed() >= FIRST_CALLS);
     }
 }
