@@ -34,10 +34,12 @@ pub enum Workload {
     Churn,
     /// Any of their clients, on any cluster, under any faults.
     Mixed,
+    /// A cache that has evicted and has room again, where nothing but a lost memory may cost a key.
+    Room,
 }
 
 /// Each workload with its name and its numbers. The last that holds a number counts.
-const WORKLOADS: [(Workload, &str, Range<u64>); 10] = [
+const WORKLOADS: [(Workload, &str, Range<u64>); 11] = [
     (Workload::Plain, "plain", 0..FIRST_ATOMIC_SEED),
     (Workload::Hot, "hot", HOT_SEEDS),
     (Workload::Atomic, "atomic", FIRST_ATOMIC_SEED..u64::MAX),
@@ -48,6 +50,7 @@ const WORKLOADS: [(Workload, &str, Range<u64>); 10] = [
     (Workload::Fleet, "fleet", FLEET_SEEDS),
     (Workload::Churn, "churn", 60_000_000..70_000_000),
     (Workload::Mixed, "mixed", 70_000_000..80_000_000),
+    (Workload::Room, "room", 75_000_000..80_000_000),
 ];
 /// The numbers with flash of each workload that has no room for them among its own.
 const FLASH_RUNS: u64 = 1_000_000;

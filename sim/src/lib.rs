@@ -17,6 +17,7 @@
 //! - `workload` has the loads. [`calls`], [`atomic`], [`transfers`] and [`regions`] draw what some of them ask for.
 //! - `nemesis` injects all faults: each [`fault`] of fixed steps, and the episodes, which depend on how the cluster reacts.
 //! - All of them write into the `journal`, and ask `steps` before each call and fault, so every run has a [`timeline`] and can be shrunk.
+//! - The `ledger` follows every copy in the stores, so that each key that is lost names its cause.
 //! - `judges` read the history. Those that compare versions are the [`invariants`], whose [`evidence`] is public.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
@@ -105,6 +106,7 @@ pub mod transfers;
 
 mod application;
 mod judges;
+mod ledger;
 mod plan;
 mod steps;
 

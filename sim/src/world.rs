@@ -6,16 +6,20 @@ use crate::{
     history::SimTime,
     invariants::Violation,
     journal::{Journal, Watch},
-    judges::Event,
+    judges::{
+        Event,
+        losses::{Miss, Search},
+    },
     options::Options,
     plan::{Load, Plan},
     scripts,
+    timeline::{Entry, Kind},
 };
 use madsim::task::JoinHandle;
 use parking_lot::Mutex;
 use rand::{rngs::StdRng, seq::IndexedRandom as _};
 use shoal_membership::{hooks, ring};
-use shoal_proto::types::{NodeId, Vnode};
+use shoal_proto::types::{Key, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
@@ -169,6 +173,23 @@ impl World {
     pub(crate) fn object(&self, promise: &str, what: String) {
         let finding = self.journal.dated(Violation::new(promise, what));
         self.journal.add_since(self.journal.now(), Event::Finding(finding));
+    }
+
+    /// Adds to the history that `call` has not found a key, if an owner has held its value all the while.
+    pub(crate) fn note_miss(&self, call: Entry, via: Option<usize>, search: Search, key: &Key) {
+        let held = self.cluster.whereabouts(key, call.from);
+        if !held.holders.is_empty() {
+            let (owners, home) = (
+                self.cluster.owners_of(key),
+                if held.has_left_home { "; its home has evicted it" } else { "" },
+            );
+            let text =
+                format!("{}, while {:?} of its owners {owners:?} hold it{home}", call.text, held.holders);
+            self.journal.add_unshown(
+                Entry { kind: Kind::Note, text, ..call },
+                Event::Missed(Miss { via, search, held }),
+            );
+        }
     }
 
     /// Objects, and ends the run.

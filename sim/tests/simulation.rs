@@ -2,7 +2,9 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    features::Workload::{self, Atomic, Churn, Fleet, Full, Hot, Mixed, Plain, Queues, Regions, Transfers},
+    features::Workload::{
+        self, Atomic, Churn, Fleet, Full, Hot, Mixed, Plain, Queues, Regions, Room, Transfers,
+    },
     options::Profile,
     runner::{Batch, Plan, Simulation, build, cargo, try_scripts},
     scripts,
@@ -23,6 +25,8 @@ const HOT_RUNS: u64 = 4;
 const FLASH_RUNS: u64 = 5;
 /// Runs of full nodes.
 const FULL_RUNS: u64 = 24;
+/// Runs of a cache that has room again.
+const ROOM_RUNS: u64 = 48;
 /// Runs of a fleet, after the large one.
 const FLEET_RUNS: u64 = 6;
 const CHURN_RUNS: u64 = 20;
@@ -69,6 +73,7 @@ fn clusters_keep_their_promises_under_faults() {
         (Hot, 0..HOT_RUNS),
         (Queues, 1..1 + QUEUE_RUNS),
         (Full, 0..FULL_RUNS),
+        (Room, 1..1 + ROOM_RUNS),
         (Fleet, 1..1 + FLEET_RUNS),
         (Churn, 1..1 + CHURN_RUNS),
         (Mixed, 1..1 + MIXED_RUNS),
@@ -94,7 +99,7 @@ fn clusters_keep_their_promises_under_faults() {
     for report in batch
         .reports
         .iter()
-        .filter(|it| ![Full, Fleet, Churn, Queues, Mixed].contains(&it.options.workload()))
+        .filter(|it| ![Full, Room, Fleet, Churn, Queues, Mixed].contains(&it.options.workload()))
     {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");

@@ -4,6 +4,7 @@
 //! - `always` states an invariant.
 //! - [`sometimes`](fn@sometimes) tells that a situation has come about which runs must meet somewhere.
 //! - [`buggify`](fn@buggify), [`stall`] and [`crash_point`] misbehave as networks and machines do.
+//! - `CopyReports` tells why each copy of a key vanishes.
 //! - `wired` gives the links between nodes a bandwidth, queues and an MTU.
 //! - [`mutant`] misbehaves as nobody may: each deliberate bug has to be caught.
 //! - [`witness`](fn@witness) adds what nodes say to each other to the hash by which two runs of a seed are compared.
@@ -12,6 +13,7 @@
 
 mod always;
 mod buggify;
+mod copies;
 pub mod mutant;
 mod sometimes;
 mod wire;
@@ -20,6 +22,8 @@ mod witness;
 #[doc(hidden)]
 pub use always::always;
 pub use buggify::{buggify, crash_point, stall};
+#[doc(hidden)]
+pub use copies::*;
 pub use sometimes::{SITUATIONS, sometimes};
 #[doc(hidden)]
 pub use wire::*;

@@ -10,6 +10,7 @@ use crate::{
     roles::Roles,
     watermarks::Marks,
 };
+use shoal_membership::hooks::CopyReports;
 use shoal_proto::types::{Key, Tag, UnixMillis, Vnode, WriterId};
 use std::sync::{
     OnceLock,
@@ -37,6 +38,7 @@ pub(crate) struct Agreement {
     /// It has gaps from before its start that a policy which evicts has left.
     had_evicted: AtomicBool,
     pub(crate) roles: Roles,
+    pub(crate) reports: CopyReports,
 }
 
 impl Agreement {
@@ -54,6 +56,7 @@ impl Agreement {
             has_gaps,
             had_evicted: false.into(),
             roles: Roles::new(vnodes),
+            reports: CopyReports::default(),
         }
     }
 

@@ -6,6 +6,7 @@ mod copies;
 mod doubts;
 mod edited;
 mod eviction_records;
+mod fates;
 mod hits;
 mod imports;
 mod keyspaces;
@@ -60,6 +61,7 @@ use cooling::Cooling;
 use copies::Copies;
 use edited::Edited;
 use refetch::Refetches;
+use shoal_membership::hooks::CopyFate;
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::{
     cmp::Ordering,
@@ -454,6 +456,7 @@ impl Shard {
         let found = found.filter(|at| self.entries.tag(*at) <= through);
         let eviction_record = self.find_eviction_record(place.vnode, place.hash);
         if let Some(at) = found.or(eviction_record.filter(|at| self.entries.tag(*at) <= through)) {
+            self.report(at, CopyFate::Removed);
             self.remove(at);
         }
         found.is_some()
@@ -466,6 +469,7 @@ impl Shard {
         for forgotten in 0..budget {
             let Some((_, at)) = self.entries.walk(vnode, from).next() else { return forgotten };
             from = self.entries.hash(at);
+            self.report(at, CopyFate::Disowned);
             self.remove(at);
         }
         budget
@@ -739,6 +743,7 @@ impl Shard {
         let key = self.entries.key(at);
         let new = New::without_value(self.entries.hash(at), fields, &key);
         let with_last_field = value.expires_at.is_some_and(|end| self.entries.has_no_field_left(at, end));
+        self.report(at, CopyFate::Removed);
         self.unlink(at, &value, new.hash);
         if !self.insert(&new, Cause::Repair) {
             self.agreement.digests.remove(new.hash, &value);
@@ -778,6 +783,7 @@ impl Shard {
         {
             listener.changed(hash, &self.entries.key(at));
         }
+        self.report(at, CopyFate::Unnamed);
         self.note_removed(at, fields, hash);
         self.prefixes.remove(&self.entries, at);
         self.forget_due(at);
@@ -786,6 +792,7 @@ impl Shard {
 
     /// Notifies the listener of a new value.
     fn notify_change(&self, new: &New<'_>) {
+        self.report_stored(new);
         if new.fields.kind == Kind::Value
             && let Some(listener) = self.listening.listener()
         {

@@ -5,6 +5,7 @@
 
 mod clock;
 mod contents;
+mod copies;
 mod disk;
 mod orders;
 mod process;
@@ -20,9 +21,11 @@ use crate::{
     content::KeyId,
     evidence::Health,
     fault::{How, Quirk, Step, Weather, apart},
+    ledger::Cause,
     plan::Plan,
     skew::Skew,
 };
+use copies::Copies;
 use madsim::{
     net::NetSim,
     runtime::{Handle, NodeHandle},
@@ -64,6 +67,7 @@ pub(crate) type RecordNumber = (u64, Phase);
 /// The nodes of a run.
 pub(crate) struct Cluster {
     machines: Vec<(Machine, Arc<Process>)>,
+    copies: Arc<Copies>,
     pub(crate) gateways: Range<usize>,
     /// When the run began by the clocks that the cluster began with.
     pub(crate) epoch: UnixMillis,
@@ -79,12 +83,15 @@ impl Cluster {
         let Plan { options, shape, .. } = plan;
         let founders = options.nodes * shape.regions.len().max(1);
         let gateways = founders..founders + shape.gateways;
-        let machines = (0..plan.spare_machines().end).map(|it| Process::create(plan, it, epoch)).collect();
+        let copies = Copies::new(options.replicas);
+        let machines = (0..plan.spare_machines().end)
+            .map(|it| Process::create(plan, it, epoch, copies.clone()))
+            .collect();
         let ahead_ms =
             Skew::cluster_offset_ms(&options.skews) + shape.regions.first().map_or(0, |it| it.ahead_ms);
         let epoch = UnixMillis(epoch.0.saturating_add_signed(ahead_ms));
         let cluster =
-            Self { machines, gateways, epoch, keys: plan.keys(), newest_epochs: Default::default() };
+            Self { machines, copies, gateways, epoch, keys: plan.keys(), newest_epochs: Default::default() };
         for machine in 0..cluster.size() {
             if machine >= cluster.gateways.end {
                 cluster.apply(Step::Kill(machine));
@@ -121,6 +128,11 @@ impl Cluster {
     /// The node on a machine, if it runs.
     pub(crate) fn node(&self, machine: usize) -> Option<Arc<RunningNode>> {
         self.machines[machine].1.state.running.lock().clone()
+    }
+
+    /// Waits until a node starts on this machine.
+    pub(crate) async fn next_start(&self, machine: usize) {
+        self.machines[machine].1.state.started.notified().await;
     }
 
     /// Why a node has ended by itself, if it has since the last call.
@@ -239,6 +251,7 @@ impl Cluster {
         match step {
             Step::Kill(node) => {
                 handle.kill(machine(node));
+                self.copies.end(node, Cause::Death);
                 self.machines[node].1.state.running.lock().take();
             }
             Step::Start(node) => handle.restart(machine(node)),

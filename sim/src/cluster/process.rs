@@ -1,7 +1,7 @@
 //! Runs the node of a machine, as `shoal serve` does.
 
-use super::{ALWAYS, Tenant, clock::SkewedClock, ip, set_hook};
-use crate::plan::Plan;
+use super::{ALWAYS, Tenant, clock::SkewedClock, copies::Copies, ip, set_hook};
+use crate::{ledger::Cause, plan::Plan};
 use madsim::{runtime::Handle, task::NodeId as Machine, time::TimeHandle};
 use parking_lot::Mutex;
 use shoal_membership::{Env, Seed};
@@ -25,6 +25,8 @@ pub(super) struct Process {
     pub(super) tenant: Mutex<Tenant>,
     pub(super) clock: Arc<SkewedClock>,
     pub(super) state: State,
+    machine: usize,
+    copies: Arc<Copies>,
     seed: Seed,
     /// It speaks the lowest protocol at its first start, and at every second one from there.
     begins_old: bool,
@@ -35,6 +37,7 @@ pub(super) struct State {
     /// Empty while the node is down.
     pub(super) running: Mutex<Option<Arc<RunningNode>>>,
     pub(super) is_frozen: AtomicBool,
+    pub(super) started: Notify,
     pub(super) stop: Notify,
     pub(super) stopped: Notify,
     /// Its next start has all that it held.
@@ -46,7 +49,12 @@ pub(super) struct State {
 
 impl Process {
     /// Makes a machine that starts its node at the next await, and again whenever it is restarted.
-    pub(super) fn create(plan: &Plan, machine: usize, epoch: UnixMillis) -> (Machine, Arc<Self>) {
+    pub(super) fn create(
+        plan: &Plan,
+        machine: usize,
+        epoch: UnixMillis,
+        copies: Arc<Copies>,
+    ) -> (Machine, Arc<Self>) {
         let (tenant, name) = (Tenant::new(plan, machine), format!("node-{machine}"));
         let mut skew = plan.options.skews.get(machine).cloned().unwrap_or_default();
         skew.offset_ms += tenant.region.and_then(|it| plan.shape.regions.get(it)).map_or(0, |it| it.ahead_ms);
@@ -56,6 +64,8 @@ impl Process {
             tenant: tenant.into(),
             clock: clock.into(),
             state: State::default(),
+            machine,
+            copies,
             seed: Seed(plan.options.seed).derive(&name),
             begins_old: plan.options.old_nodes.contains(&machine),
         });
@@ -80,8 +90,9 @@ impl Process {
 
     /// Runs the node until it is told to stop or cannot go on.
     async fn serve(&self) -> Result<(), NodeError> {
-        let Tenant { config, start, directory, joins, replaces, live, .. } = self.tenant.lock().clone();
-        let boot = self.state.boots.fetch_add(1, Relaxed);
+        let (tenant, boot) = (self.tenant.lock().clone(), self.state.boots.fetch_add(1, Relaxed));
+        let Tenant { config, start, directory, joins, replaces, live, .. } = tenant.clone();
+        self.copies.watch(self.machine, boot, &tenant);
         set_hook(
             OLD_PROTOCOL,
             &config.node_id,
@@ -93,10 +104,12 @@ impl Process {
         let env = Env { clock: self.clock.clone(), seed, state: directory, snapshot };
         let sockets = Sockets::bind(&config.listen).await?;
         let node = Arc::new(Node::start_with(start, config, env, sockets).await?);
+        self.copies.note_start(self.machine, &tenant);
         for (name, value) in &live {
             node.live().set(&[(name, value)]).unwrap_or_else(|error| panic!("{error}"));
         }
         *self.state.running.lock() = Some(node.clone());
+        self.state.started.notify_waiters();
         let stay = async {
             if joins {
                 node.coordinator().operations().members.stay(replaces.as_ref()).await;
@@ -115,7 +128,12 @@ impl Process {
             sleep(Duration::from_millis(1)).await;
         }
         let node = Arc::into_inner(node).expect("nobody else has it");
-        self.state.left_all.store(node.shutdown().await.leave_memory(), Relaxed);
+        let has_snapshot = node.shutdown().await.leave_memory();
+        self.state.left_all.store(has_snapshot, Relaxed);
+        if has_snapshot {
+            self.copies.note_snapshot(self.machine, tenant.id());
+        }
+        self.copies.end(self.machine, Cause::Death);
         ending
     }
 }

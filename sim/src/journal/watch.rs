@@ -6,6 +6,7 @@ use crate::{
     history::SimTime,
     journal::Journal,
     judges::Event,
+    timeline::{Entry, Kind},
 };
 use parking_lot::Mutex;
 use std::{
@@ -57,6 +58,21 @@ impl Watch {
     }
 }
 
+/// Adds the losses to the history that no copy on its way has undone since the last look.
+fn note_losses(cluster: &Cluster, journal: &Journal) {
+    let losses = cluster.take_losses(SimTime(journal.now().0.saturating_sub(LOOK.as_micros() as u64)));
+    let had_room = !losses.is_empty() && cluster.has_room();
+    for loss in losses {
+        let key = String::from_utf8_lossy(&loss.key).into_owned();
+        let drops = loss.earlier.iter().chain([&loss.last]);
+        let drops =
+            Vec::from_iter(drops.map(|it| format!("{:?} on machine {} at {}", it.cause, it.machine, it.at)));
+        let what = format!("{key:.60}, written at {}, is lost: {}", loss.written, drops.join(", then "));
+        let entry = Entry::new(Kind::Note, "log", loss.last.at, loss.last.at, &what);
+        journal.add_unshown(Entry { key: Some(key), ..entry }, Event::Lost { loss, had_room });
+    }
+}
+
 impl Sightings {
     fn look(&mut self, cluster: &Cluster, journal: &Journal) {
         let now = journal.now();
@@ -78,6 +94,7 @@ impl Sightings {
             self.record = Some(record);
             self.tenures.push(Tenure { from: now, owners });
         }
+        note_losses(cluster, journal);
         // Statistics are dear.
         self.looks += 1;
         for node in (0..cluster.size()).filter(|_| self.looks % 4 == 1) {

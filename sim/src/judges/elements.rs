@@ -4,15 +4,20 @@
 //!
 //! - **Nothing returns:** an element that was deleted, replaced, popped or refused is never seen, whatever was evicted. It does
 //!   not matter whether the removal has found it.
-//! - **Spared keys stay:** unless the key may have been evicted, an element that was acknowledged or seen stays until it is removed.
+//! - **Spared keys stay:** an element that was acknowledged or seen stays until it is removed. A cache that evicts may miss it only
+//!   where the rule of [losses](super::losses) does not promise the key, and that judge asks for the cause.
 //!
 //! A counter returns no number twice. A call in doubt may take effect once, at any later time, unless its client has sent it into a
 //! blackout and given it up there.
 
-use super::{Event, Run};
+use super::{
+    Event, Run,
+    losses::{Faults, Miss, Search},
+};
 use crate::{
     history::{Operation, SimTime},
     invariants::Violation,
+    ledger::Whereabouts,
     options::Options,
     timeline::Entry,
 };
@@ -29,6 +34,8 @@ pub(crate) struct Command {
     pub(crate) is_single_slot: bool,
     /// The policy does not spare its key, and some node has evicted a value by now.
     pub(crate) may_be_evicted: bool,
+    /// Where the value of its key was as it began, unless a copy was dropped before it ended.
+    pub(crate) held: Whereabouts,
     /// What the checks of its node said before it and after it.
     pub(crate) had_quorum: [bool; 2],
     /// No fault went on, and all nodes knew that.
@@ -66,9 +73,11 @@ impl Run<'_> {
 }
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
-    let is_flushed = run.flushes();
+    let (is_flushed, faults) = (run.flushes(), Faults::of(run));
     let check_key = |calls: Vec<(&Entry, &Command, bool)>| {
         let (mut expected, mut last) = (Expected::default(), SimTime(0));
+        // An edit in doubt may run between two calls, where nobody looks at the copies.
+        let mut may_run_unseen = false;
         calls.into_iter().filter(|(_, it, _)| !it.is_weak).find_map(|(entry, command, is_lost)| {
             if is_lost {
                 expected.lose(if run.plan.shape.regions.is_empty() { State::Leaving } else { State::Abroad });
@@ -83,14 +92,22 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             if is_flushed {
                 expected.doubt_all();
             }
-            expected.is_spared = !command.may_be_evicted && !is_flushed;
+            let miss = Miss { via: Some(command.via), search: Search::Quorum, held: command.held.clone() };
+            let may_miss = command.may_be_evicted && (may_run_unseen || !faults.had_to_find(entry, &miss));
+            may_run_unseen |= command.answer == Answer::InDoubt
+                && matches!(command.call, Call::Add(_) | Call::Remove(_) | Call::Pop | Call::Increment);
+            if may_miss {
+                expected.may_be_missed();
+            }
+            expected.is_spared = !may_miss && !is_flushed;
             // With regions, only `DEL` removes a key that it finds evicted.
             let is_idle = command.answer == Answer::Missing && !entry.text.contains(" DEL ");
-            if is_idle && command.may_be_evicted && !run.plan.shape.regions.is_empty() {
+            if is_idle && may_miss && !run.plan.shape.regions.is_empty() {
                 return None;
             }
             let (promise, element) = expected.judge(command.call, &command.answer).err()?;
-            Some(run.blame(promise, &format!("element {element}"), entry, Some(element)))
+            let what = format!("element {element}, while machines {:?} hold the key", command.held.holders);
+            Some(run.blame(promise, &what, entry, Some(element)))
         })
     };
     run.commands().filter_map(check_key).collect()
@@ -131,7 +148,7 @@ enum State {
     Stored,
     /// Its removal is in doubt.
     Leaving,
-    /// It may be lost here, and another region may restore it at any time.
+    /// It may be missed, and another owner or region may restore it at any time.
     Abroad,
 }
 
@@ -254,6 +271,11 @@ impl Expected {
     fn lose(&mut self, state: State) {
         self.count = 0;
         self.elements.extend(self.past.iter().map(|element| (*element, state)));
+    }
+
+    /// An edit that misses the key begins it anew, without the elements so far.
+    fn may_be_missed(&mut self) {
+        self.elements.extend(self.stored().into_iter().map(|element| (element, State::Abroad)));
     }
 
     fn doubt_all(&mut self) {

@@ -13,6 +13,7 @@ macro_rules! events {
 mod availability;
 pub(crate) mod elements;
 pub(crate) mod honesty;
+pub(crate) mod losses;
 mod observers;
 pub(crate) mod progress;
 pub(crate) mod queues;
@@ -28,6 +29,7 @@ use crate::{
     evidence::Evidence,
     history::{Operation, SimTime},
     invariants::{self, Violation, leases},
+    ledger::Loss,
     plan::{Episode, Plan},
     timeline::{Entry, Fate},
     transfers::Record,
@@ -44,6 +46,7 @@ const JUDGES: &[(Judge, usize)] = &[
     (versions::transfers, invariants::transfers::COUNT),
     (versions::loads, leases::COUNT),
     (elements::check, 3),
+    (losses::check, 2),
     (observers::check, 2),
     (availability::check, 4),
     (availability::check_rebuilds, 1),
@@ -72,6 +75,16 @@ pub(crate) enum Event {
     OwnEdit(Option<Output>),
     /// A read at ONE, and whether such reads have made its key popular before.
     Popular(elements::Answer, bool),
+    Missed(losses::Miss),
+    Lost {
+        loss: Loss,
+        /// No store was near its limit.
+        had_room: bool,
+    },
+    /// A client of `Residents` begins a listing.
+    Listing,
+    /// The node on this machine never becomes a member.
+    Gateway(usize),
     /// A wait has been in vain, or a look into a node has found something wrong.
     Finding(Violation),
     /// The cluster has healed, and the last calls begin.

@@ -10,7 +10,7 @@ use crate::{
 use rand::{RngExt as _, rngs::StdRng};
 use std::{mem, time::Duration};
 
-const EVICTING: &[&str] = &["wtinylfu", "s3fifo", "lru", "lfu", "allkeys-random"];
+pub(super) const EVICTING: &[&str] = &["wtinylfu", "s3fifo", "lru", "lfu", "allkeys-random"];
 pub(super) const VOLATILE: &[&str] = &[
     "volatile-wtinylfu",
     "volatile-s3fifo",

@@ -65,6 +65,8 @@ pub(crate) struct Shape {
     pub(crate) names: Names,
     pub(crate) has_uneven_capacities: bool,
     pub(crate) loses_fragments: bool,
+    /// It overflows before the first fault, and then gets so much memory that it never evicts again.
+    pub(crate) has_room_again: bool,
 }
 
 /// What nodes are called.
@@ -159,7 +161,6 @@ impl Plan {
     }
 
     /// The machines that are off at first. They follow the founders and the gateways.
-    #[cfg(madsim)]
     pub(crate) fn spare_machines(&self) -> std::ops::Range<usize> {
         let first = self.options.nodes * self.shape.regions.len().max(1) + self.shape.gateways;
         first..self.episodes.iter().fold(first, |end, it| end + if *it == Episode::Growth { 90 } else { 6 })

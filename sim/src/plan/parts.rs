@@ -48,7 +48,9 @@ drawn! {
         Loaders,
         /// Calls on the same keys in every region.
         Travellers,
-        Flushes
+        Flushes,
+        /// Clients of every node that read keys which nobody removes, list them, and miss others.
+        Residents
     }
 }
 
@@ -57,7 +59,7 @@ drawn! {
     Episode {
         Change, Split, Deaths, Restarts, CrashLoop, Undialable, Rollback, Clones, Neighbours, LostZone, DeadPair, SplitPair,
         Outage, OutagesInTurn, RestartWhenFull, LeaveWhenFull, ChangeOfCopies, UnevenMemory, SoleCopies, Refetch, Forgetting,
-        BriefOutage, Blackout, Standstill, RegionTrouble;
+        BriefOutage, Blackout, Standstill, RegionTrouble, GatewayStarts, GatewayApart, Throttle, Absence, Roll, OrderlyChange;
         Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop, ListingDuringRefetch
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     Episode::{self, *},
     Load, Plan, Trait,
-    mixed::VOLATILE,
+    mixed::{EVICTING, VOLATILE},
     pick,
 };
 use crate::{
@@ -36,6 +36,7 @@ impl Plan {
             Workload::Queues => Self::queues(drawn, rng),
             Workload::Regions => Self::of_regions(regions::Plan::draw(drawn.seed), drawn),
             Workload::Full => Self::full(drawn, rng),
+            Workload::Room => Self::room(drawn, rng),
             Workload::Fleet => Self::fleet(drawn, rng),
             Workload::Churn => Self::churn(drawn, rng),
         };
@@ -142,6 +143,24 @@ impl Plan {
         plan
     }
 
+    fn room(drawn: Options, rng: &mut StdRng) -> Self {
+        let (nodes, replicas) = pick(rng, &[(2, 2), (2, 2), (3, 2), (3, 3), (3, 3), (3, 3), (4, 3), (5, 3)]);
+        let mut plan = Self::quiet(drawn, nodes, &[Load::Residents]);
+        let (zones, memory) = (pick(rng, &[1, 1, 3]), 768 << 10);
+        // A release before the rule does not keep it.
+        let old_nodes = [].into();
+        plan.options =
+            Options { replicas, zones, memory, old_nodes, request_timeout: SECOND, ..plan.options };
+        plan.options.weather.latency_max_ms = pick(rng, &[2, 2, 10]);
+        plan.draw_windows(600, rng);
+        (plan.shape.policy, plan.shape.has_room_again) = (Some(pick(rng, EVICTING)), true);
+        plan.shape.has_uneven_capacities = rng.random_ratio(1, 4);
+        let among =
+            [GatewayStarts, GatewayApart, Throttle, Absence, Absence, Roll, OrderlyChange, OrderlyChange];
+        plan.draw_episodes(pick(rng, &[1, 2]), &among, rng);
+        plan
+    }
+
     /// Machines come and go, and nobody types a command. The first seed grows a cluster from 10 nodes to 100, and has it lose a zone.
     fn fleet(drawn: Options, rng: &mut StdRng) -> Self {
         let is_large = drawn.seed == Workload::Fleet.run(0);
@@ -205,7 +224,7 @@ mod tests {
     #[test]
     fn most_runs_change_no_timeout_or_threshold() {
         use Workload::*;
-        for workload in [Mixed, Plain, Hot, Atomic, Transfers, Queues, Regions, Full, Churn] {
+        for workload in [Mixed, Plain, Hot, Atomic, Transfers, Queues, Regions, Full, Room, Churn] {
             let plans =
                 (1..=40).map(|seed| Plan::draw(workload, Options::draw(workload.run(seed), Profile::Ci)));
             assert!(plans.filter(|plan| plan.has_trait(Trait::Defaults)).count() > 20, "{workload}");

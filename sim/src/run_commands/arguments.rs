@@ -105,7 +105,7 @@ fn mutant_names() -> Vec<&'static str> {
 /// What runs have, whatever their seeds.
 #[derive(Args)]
 struct FeatureFlags {
-    /// What runs draw from: mixed for everything, or plain, hot, atomic, transfers, queues, regions, full, fleet or churn.
+    /// What runs draw from: mixed for everything, or plain, hot, atomic, transfers, queues, regions, full, room, fleet or churn.
     #[arg(long, default_value_t)]
     workload: Workload,
     /// Give nodes little memory, and disks that fail.

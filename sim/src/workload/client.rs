@@ -6,7 +6,7 @@ use crate::{
     calls::{self, SMALL_BYTES},
     content::{KeyId, WriteId},
     history::{Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, has_near_cache, keeps_session},
-    judges::Event,
+    judges::{Event, losses::Search},
     options::{Access, Options},
     plan::{Load, REGISTERS_BESIDE},
     scenario::Call,
@@ -258,7 +258,18 @@ impl Client {
         let (WriteId { client, sequence, .. }, journal) = (write, &self.world.journal);
         let operation =
             Operation { client, sequence, via, key, action, level, start, end: journal.now(), answer };
-        journal.add(Entry::of(&operation, operation.to_string()), Event::Register(operation.clone()));
+        let entry = Entry::of(&operation, operation.to_string());
+        // Until a node has evicted, the judges of versions allow no miss anyway. A hot copy may be stale.
+        if matches!(operation.answer, Answer::Miss { .. })
+            && action == Action::Read
+            && !self.world.plan.has(Load::HotKeys)
+            && self.world.has_evicted()
+        {
+            let is_quorum = operation.reached().is_some_and(|it| it.is_quorum(self.world.options.replicas));
+            let search = if is_quorum { Search::Quorum } else { Search::AtOne };
+            self.world.note_miss(entry.clone(), via, search, &key.to_key());
+        }
+        journal.add(entry, Event::Register(operation.clone()));
         operation
     }
 

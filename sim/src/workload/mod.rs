@@ -6,6 +6,7 @@ mod loaders;
 pub(crate) mod own_edits;
 pub(crate) mod queues;
 pub(crate) mod regions;
+pub(crate) mod residents;
 pub(crate) mod resp;
 pub(crate) mod sessions;
 mod tracking;
@@ -52,10 +53,13 @@ pub(crate) async fn prepare(world: &Arc<World>) {
         sleep(HEATING).await;
     }
     let world = world.clone();
-    if world.plan.has(Load::Queues) || world.plan.has(Load::Cache) {
+    if [Load::Queues, Load::Residents, Load::Cache].into_iter().any(|load| world.plan.has(load)) {
         on_client(FIRST_MACHINE - 1, async move || {
             if world.plan.has(Load::Queues) {
                 queues::create_group(&world).await;
+            }
+            if world.plan.has(Load::Residents) {
+                residents::prepare(&world).await;
             }
             if world.plan.has(Load::Cache) && !world.plan.spares(true) {
                 sessions::Clients::new(&world, "ballast", 0)
@@ -91,6 +95,7 @@ pub(crate) fn start(world: &Arc<World>) -> Loads {
             Load::Tracking => loads.add(world, tracking::run),
             Load::Loaders => loads.add(world, loaders::run),
             Load::Travellers => loads.add(world, regions::run),
+            Load::Residents => loads.add(world, residents::run),
             Load::Flushes => loads.add(world, client::flush_now_and_then),
         }
     }

@@ -13,6 +13,7 @@ impl Shard {
     pub(crate) fn evict_in_doubt(&mut self, vnode: Vnode, hash: u64) {
         if let Some(at) = self.entries.find_by_hash(vnode, hash).filter(|at| self.is_in_doubt(vnode, *at)) {
             self.evicted_in_doubt += 1;
+            self.report(at, CopyFate::InDoubt);
             self.evict(at, hash);
         }
     }

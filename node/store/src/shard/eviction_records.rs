@@ -76,6 +76,7 @@ impl Shard {
                 }
                 return;
             }
+            self.report(at, CopyFate::Removed);
             self.displace(at, vnode, hash);
         }
         let new = New::without_value(hash, eviction_record, &[]);
@@ -183,6 +184,7 @@ impl Shard {
         if self.is_stub(at) {
             return self.evict_stub(at);
         }
+        self.report_eviction(at);
         self.counters.evicted(self.entries.list(at), need);
         self.evict(at, hash);
     }

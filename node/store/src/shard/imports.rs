@@ -76,6 +76,7 @@ impl Shard {
         let found = self.entries.find_by_hash(vnode, hash);
         let may_go = |at: &Loc| self.is_live(*at) && self.entries.list(*at) != SPARED;
         if let Some(at) = found.filter(|at| may_go(at) && self.entries.tag(*at) <= through) {
+            self.report(at, CopyFate::Purged);
             self.evict(at, hash);
         }
     }

@@ -215,6 +215,7 @@ impl Shard {
     }
 
     pub(super) fn evict_stub(&mut self, at: Loc) {
+        self.report_eviction(at);
         self.counters.flash_evictions += 1;
         if fault::active("flash_drops_without_record") {
             sometimes("value evicted");

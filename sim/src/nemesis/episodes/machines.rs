@@ -7,7 +7,7 @@ use crate::{
     world::World,
 };
 use shoal_membership::hooks::{self, Quirk};
-use shoal_node::config::NodeConfig;
+use shoal_node::{config::NodeConfig, limits::MIN_MEMORY_BYTES};
 use shoal_proto::types::NodeId;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -23,6 +23,9 @@ impl World {
         let (mut tenant, members) = (Tenant::new(&self.plan, machine), self.members());
         if members.iter().filter(|it| **it < self.options.nodes).count() < 2 {
             tenant.config.seeds.extend(members.into_iter().map(|it| gossip_address(it).to_string()));
+        }
+        if self.plan.shape.has_room_again {
+            tenant.config.max_memory = MIN_MEMORY_BYTES;
         }
         Tenant { role: Role::Any, joins: false, ..tenant }
     }

@@ -201,7 +201,7 @@ impl Stage<'_> {
     }
 
     /// Asks for so many copies until keys have them, or all nodes refuse. Returns whether they have them.
-    async fn ask_for_copies(&mut self, copies: usize) -> bool {
+    pub(super) async fn ask_for_copies(&mut self, copies: usize) -> bool {
         let world = self.world;
         world.state.lock().copies = None;
         for _ in 0..CHANGES {
@@ -223,15 +223,17 @@ impl Stage<'_> {
         self.work([Work::Cache(120), Work::Populate]).await;
         self.world.await_settled_writes().await;
         self.world.journal.note(&format!("all nodes but {keeper} evict the settled keys"));
+        let cluster = &self.world.cluster;
         let others =
-            self.world.cluster.running().filter(|(node, _)| *node != keeper).map(|(_, it)| it.local());
-        for local in others.filter(|it| it.store.stats().evictions > 0) {
+            cluster.running().filter(|(node, _)| *node != keeper).map(|(node, it)| (node, it.local()));
+        for (node, local) in others.filter(|(_, it)| it.store.stats().evictions > 0) {
             for key in self.clients.evictable() {
                 if let Some(vnode) = local.cluster.view().vnode_of(key.as_bytes())
                     && let Some(held) = local.store.peek(vnode, &key, local.now()).map(|entry| entry.rank())
                     && !held.dead
                     && Some(held.stamp()) <= local.store.watermarks(vnode).settled
                 {
+                    cluster.note_eviction(node, &key, held);
                     local.store.forget(vnode, &key, held.tag);
                 }
             }

@@ -7,13 +7,14 @@ mod memory;
 mod operator;
 mod outages;
 mod regions;
+mod routine;
 
 pub(crate) use members::start_late_founders;
 pub(crate) use regions::RegionFaults;
 
 use crate::{
     judges::Event,
-    plan::Episode,
+    plan::{Episode, Load},
     workload::sessions::{Clients, Work},
     world::{Phase, World},
 };
@@ -98,6 +99,12 @@ impl Stage<'_> {
             Episode::Blackout => self.blackout().await,
             Episode::Standstill => self.standstill().await,
             Episode::RegionTrouble => self.region_trouble().await,
+            Episode::GatewayStarts => self.gateway_starts().await,
+            Episode::GatewayApart => self.gateway_apart().await,
+            Episode::Throttle => self.throttle().await,
+            Episode::Absence => self.absence().await,
+            Episode::Roll => self.roll().await,
+            Episode::OrderlyChange => self.orderly_change().await,
             Episode::DownToOneCopy => self.down_to_one_copy().await,
             Episode::TooLittleMemory => self.too_little_memory().await,
             Episode::RoomAgain => self.room_again().await,
@@ -113,6 +120,9 @@ impl Stage<'_> {
         self.settle().await;
         if !self.world.options.faults.is_empty() || episode == Episode::ListingDuringRefetch {
             self.await_calm().await;
+        }
+        if self.world.plan.has(Load::Residents) {
+            self.look(&self.world.cluster.up()).await;
         }
         self.world.end_losses();
         self.clients.audit().await;

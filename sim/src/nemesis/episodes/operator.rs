@@ -65,12 +65,19 @@ impl World {
 
     /// Raises the `max_memory` of nodes whose policy spares keys.
     pub(crate) fn add_memory(&self, machines: Vec<usize>) {
-        for machine in machines.into_iter().filter(|_| self.plan.spares(false)) {
-            let Some(node) = self.cluster.node(machine) else { continue };
-            self.journal.note(&format!("machine {machine} gets more memory"));
-            self.cluster.tenant(machine).config.max_memory = MIN_MEMORY_BYTES;
-            node.live().set(&[("max_memory", &MIN_MEMORY_BYTES.to_string())]).expect("it is the least limit");
-        }
+        machines.into_iter().filter(|_| self.plan.spares(false)).for_each(|it| self.raise_memory(it));
+    }
+
+    /// Raises that of all nodes, whatever their policy.
+    pub(crate) fn make_room(&self) {
+        self.cluster.nodes().into_iter().for_each(|machine| self.raise_memory(machine));
+    }
+
+    fn raise_memory(&self, machine: usize) {
+        let Some(node) = self.cluster.node(machine) else { return };
+        self.journal.note(&format!("machine {machine} gets more memory"));
+        self.cluster.tenant(machine).config.max_memory = MIN_MEMORY_BYTES;
+        node.live().set(&[("max_memory", &MIN_MEMORY_BYTES.to_string())]).expect("it is the least limit");
     }
 
     /// Holds back all loads, and waits for the calls that are under way.
@@ -112,7 +119,10 @@ impl World {
             match self.cluster.take_exit(machine) {
                 Some(_) if self.tenant(machine).is_suspect => self.start(machine, self.tenant(machine)),
                 Some(error) => self.abort("nodes stay", format!("machine {machine} exits: {error}")).await,
-                None if is_leaver && has_left() => drop(self.switch_off(machine)),
+                None if is_leaver && has_left() => {
+                    self.cluster.note_departure(machine);
+                    self.switch_off(machine);
+                }
                 None => {}
             }
         }

@@ -6,7 +6,7 @@ use crate::{
     workload::resp::Failure,
 };
 use rand::{RngExt as _, rngs::StdRng};
-use shoal_proto::types::{self, Output};
+use shoal_proto::types::{self, Keyspace, Output};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -39,6 +39,12 @@ impl Key {
     /// As the nodes store it, if it is in the first database.
     pub(super) fn stored(&self) -> Option<types::Key> {
         types::Key::new(self.name.clone()).ok().filter(|_| !self.is_single_slot)
+    }
+
+    /// As the nodes store it, in whichever database.
+    pub(super) fn in_store(&self) -> types::Key {
+        let keyspace = Keyspace::new(u8::from(self.is_single_slot)).expect("there are more");
+        keyspace.key(self.name.as_bytes()).expect("it is short")
     }
 
     /// The first command of the connection that `call` takes.

@@ -43,6 +43,8 @@ pub(crate) enum Work {
     Store(u64),
     /// Writes so many percent with an expiry beyond the run.
     Cache(u64),
+    /// Writes more at ONE than all owners have room for, and less than the homes have.
+    Overflow,
     /// Deletes missing keys, for tombstones of so many percent of the memory.
     Purge(u64),
     /// Makes such tombstones by keys that expire at once, over a connection with this first command.
@@ -141,8 +143,12 @@ impl<'a> Clients<'a> {
                 let requests = (0..BACKLOG.0).map(|_| (0, self.write(0), BACKLOG.1)).collect();
                 self.call(requests, &[via], Steps::Together(is_made)).await;
             }
-            Work::Store(percent) | Work::Cache(percent) => {
-                let kind = if work == Work::Store(percent) { Kind::Session } else { Kind::Page };
+            Work::Store(_) | Work::Cache(_) | Work::Overflow => {
+                let (kind, percent) = match work {
+                    Work::Store(percent) => (Kind::Session, percent),
+                    Work::Cache(percent) => (Kind::Page, percent),
+                    _ => (Kind::Fragment, 110),
+                };
                 for some in Vec::from_iter((0..self.count(percent, FILLER_BYTES)).map(|_| self.add_key(kind)))
                     .chunks(8)
                 {

@@ -6,6 +6,7 @@ use crate::{
         Event,
         elements::{Answer, Call, Command},
     },
+    ledger::Whereabouts,
     options::Options,
     plan::pick,
     timeline::Entry,
@@ -168,11 +169,16 @@ impl Clients<'_> {
             Vec::from_iter(calls.iter().map(|(key, _)| revisions(*key).iter().any(Option::is_some))),
             look(),
         );
+        let whereabouts = |(index, _): &(usize, Call)| {
+            let key = self.keys[*index].in_store();
+            (world.cluster.whereabouts(&key, world.journal.now()), world.cluster.drops(&key), key)
+        };
+        let held = Vec::from_iter(held.into_iter().zip(calls.iter().map(whereabouts)));
         let asks_former_owners = world.cluster.is_removed_unawares(via);
         let (replies, after, has_evicted) = (replies.await, look(), world.has_evicted());
         sleep(PAUSE).await;
-        let commands =
-            calls.into_iter().zip(held).zip(replies).map(|(((index, call), was_held), (entry, output))| {
+        let commands = calls.into_iter().zip(held).zip(replies).map(
+            |(((index, call), (was_held, (held, drops, name))), (entry, output))| {
                 let (key, revisions) = (&self.keys[index], revisions(index));
                 let command = Command {
                     call,
@@ -181,6 +187,7 @@ impl Clients<'_> {
                     is_weak: key.kind == Kind::Fragment,
                     is_single_slot: key.is_single_slot,
                     may_be_evicted: has_evicted && !world.plan.spares(key.expires()),
+                    held: if world.cluster.drops(&name) == drops { held } else { Whereabouts::default() },
                     had_quorum: [before.0, after.0],
                     is_calm: before.1 && after.1,
                     was_held: was_held && before.2 == after.2,
@@ -189,7 +196,8 @@ impl Clients<'_> {
                         && revisions.iter().all(|it| it.is_some() && *it == revisions[0]),
                 };
                 (index, entry, command)
-            });
+            },
+        );
         commands.collect()
     }
 
