@@ -106,6 +106,9 @@ const DRAWN: &[Drawn] = &[
     drawn("forget_without_doubt", Full.run(25), &[Forgetting], |it| it.options.old_nodes.is_empty()),
     drawn("create_over_sole_copy", Full.run(8), &[SoleCopies], ANY),
     drawn("track_in_empty_store", Mixed.run(5), &[], |it| it.has(Load::Tracking) && !it.options.evicts()),
+    // A key that an owner holds stays, and is found.
+    drawn("change_leaves_cold_keys", Room.run(54), &[OrderlyChange], ANY),
+    drawn("miss_without_home", Room.run(87), &[Throttle], ANY),
 ];
 
 const ANY: fn(&Plan) -> bool = |_| true;

@@ -527,7 +527,10 @@ impl Read {
             return Step::TimedOut;
         }
         let sought = || self.terms.sought & !(self.answered | self.passed_over | self.ahead());
-        if !is_final(!self.has_gap, || sought() == 0) && self.found().is_none() {
+        if !is_final(!self.has_gap, || sought() == 0)
+            && self.found().is_none()
+            && !mutant::active("miss_without_home")
+        {
             return Step::Seek(sought());
         }
         match () {
