@@ -25,7 +25,7 @@ impl Driver<'_, '_> {
         self.request.history.has_met_gap = true;
         let sought = self.sole_holders();
         if let Stage::Reading(read) = &mut self.request.stage {
-            read.terms.sought = sought;
+            read.terms.sought |= sought;
         }
     }
 
@@ -52,6 +52,14 @@ impl Driver<'_, '_> {
         let unlinked = sought & !read.terms.reachable;
         if let Some(place) = each_place(unasked).find(|place| !self.patience_with(*place, mode).is_zero()) {
             self.ask(1 << place, false);
+            return true;
+        }
+        // Only the home's answer lets it do without other copies, and there may have been no hedge.
+        let others = read.candidates() & !read.terms.sought;
+        if others != 0 && self.sought_home(sought).is_some() {
+            if let Stage::Reading(read) = &mut self.request.stage {
+                read.terms.sought |= others;
+            }
             return true;
         }
         let left = each_place(unheard).map(|place| self.patience_with(place, mode)).max().unwrap_or_default();
@@ -95,12 +103,17 @@ impl Driver<'_, '_> {
             && nodes.any(|node| peers.is_new(node) || peers.is_up(node))
     }
 
+    /// The home of its key, if that is among the `sought` owners.
+    fn sought_home(&self, sought: Places) -> Option<u16> {
+        let (view, vnode) = (self.view(), self.request.vnode);
+        home(view, vnode).filter(|home| sought & places_of(view.owners(vnode), |it| it == *home) != 0)
+    }
+
     /// Lets the read end without the `sought` owners, and counts its miss if the home is among them.
     fn give_up(&mut self, sought: Places) {
-        let (view, vnode, local) = (self.view(), self.request.vnode, &self.batch.coordinator.replicas.local);
-        let is_sought = |home: &u16| sought & places_of(view.owners(vnode), |it| it == *home) != 0;
+        let (view, local) = (self.view(), &self.batch.coordinator.replicas.local);
         // Beside 0.1.5 no miss is final, although a cluster with room has no cold keys.
-        if let Some(home) = home(view, vnode).filter(|it| is_sought(it) && local.cluster_evicts()) {
+        if let Some(home) = self.sought_home(sought).filter(|_| local.cluster_evicts()) {
             local.vnodes.misses.note_without_home(&view.member(home).node_id);
         }
         if let Stage::Reading(read) = &mut self.request.stage {
