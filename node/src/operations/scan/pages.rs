@@ -150,6 +150,7 @@ impl Scanner {
                 }
             }
             let Hearing { mut page, heard, untrusted } = hearing;
+            let is_moving = page.gaps.evicted && view.record().is_some_and(|it| it.handover().is_some());
             page.gaps.evicted &= heard.len() < all;
             page.gaps.declined &= heard.len() < Consistency::Quorum.required(all);
             let needs_trim = heard.len() > 1 || !untrusted.is_empty() || page.gaps.evicted;
@@ -163,7 +164,10 @@ impl Scanner {
                     pages.into_iter().for_each(|more| page.merge(more));
                 }
             }
-            if needs_trim {
+            if is_moving {
+                self.add_other_set(view, listed, (vnode, after), half(), &mut page).await;
+            }
+            if needs_trim || is_moving {
                 self.trim(view, &mut page);
             }
             let next = match page.end {
@@ -173,6 +177,30 @@ impl Scanner {
             return Ok((page, next));
         }
         Err(too_few(view, vnode, level, 0))
+    }
+
+    /// Adds the keys of the owners that a change of members has beside those that are read. A new owner may have copied a value that all
+    /// old ones have evicted since. Further vnodes have other such owners, so the page ends with its first.
+    async fn add_other_set(
+        &self,
+        view: &Arc<ClusterView>,
+        listed: Listed<'_>,
+        (vnode, after): (Vnode, Option<PullCursor>),
+        deadline: Instant,
+        page: &mut Page,
+    ) {
+        let is_other = |it: &u16| {
+            !view.owners(vnode).contains(it)
+                && self.replicas.lives(view, *it)
+                && self.replicas.can_ask(view, *it)
+        };
+        let holders = view.holders(vnode);
+        let others = holders.iter().copied().filter(is_other);
+        let pages = others.map(|it| self.list(view, (it, it), listed, (vnode, after), deadline));
+        page.end = page.end.min((vnode, u64::MAX));
+        for more in join_all(Vec::from_iter(pages)).await.into_iter().flatten() {
+            page.merge(Page { gaps: page.gaps, ..more });
+        }
     }
 
     /// Leaves a doubt for each owner of `first` that was not `heard`, with all `keepers`.
@@ -229,7 +257,10 @@ impl Scanner {
         (first, after): (Vnode, Option<PullCursor>),
         deadline: Instant,
     ) -> Result<Page, Unlisted> {
-        let (vnodes, member) = (run_of(view, slots, first, owner), view.member(owner));
+        let (mut vnodes, member) = (run_of(view, slots, first, owner), view.member(owner));
+        if !view.owners(first).contains(&owner) {
+            vnodes = vec![first];
+        }
         let (last, slot) = (vnodes.last().copied().unwrap_or(first), slots.single());
         let listing = KeyListing {
             vnodes,
