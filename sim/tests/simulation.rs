@@ -17,6 +17,8 @@ const SEEDS: u64 = 32;
 const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
 /// Seeds in which messages waited for a link that had closed, or behind a batch that a silent stream had swallowed.
 const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
+/// Seeds in which a read gave up a paused home without a hedge, while another owner held the key.
+const UNHEDGED: [u64; 2] = [Room.run(104), Room.run(179)];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
@@ -85,7 +87,7 @@ fn clusters_keep_their_promises_under_faults() {
         (0..FLASH_RUNS).flat_map(|run| [Plain, Atomic].map(|it| it.with_flash(true).run(7 * run).unwrap()));
     batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
-        batch.merge(plan.run_these(RARE.iter().copied().chain(HELD_UP), &simulation, || {}));
+        batch.merge(plan.run_these(RARE.iter().copied().chain(HELD_UP).chain(UNHEDGED), &simulation, || {}));
     }
     println!("{batch}");
     tell(&batch);

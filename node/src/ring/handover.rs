@@ -151,7 +151,6 @@ impl Handovers {
         let next = match record.phase() {
             Phase::WriteBothReadOld => match self.judge(view, watch).await {
                 Verdict::Wait => return,
-                Verdict::Advance if mutant::active("change_leaves_cold_keys") => change::advance(&record),
                 Verdict::Advance if self.awaits_values(view, watch).await => return,
                 Verdict::Advance => change::advance(&record),
                 Verdict::Abandon => {

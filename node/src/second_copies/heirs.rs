@@ -11,7 +11,7 @@
 
 use super::{IDLE, handover::send_pages};
 use crate::{
-    limits,
+    limits, mutant,
     replica::{Replicas, Trust, owners},
     store::Store,
 };
@@ -57,6 +57,7 @@ impl Duties {
         let mut due = BTreeMap::<u16, Vec<Vnode>>::new();
         for vnode in view.my_vnodes().into_iter().filter(|vnode| has(*vnode)) {
             let mut heirs = owners::heirs(view, vnode);
+            heirs.retain(|_| !mutant::active("change_leaves_cold_keys"));
             heirs.retain(|heir| !self.taken.contains(&(vnode, *heir, view.member(*heir).generation)));
             match owners::home(view, vnode) {
                 home if home != view.my_index() => {

@@ -107,7 +107,7 @@ const DRAWN: &[Drawn] = &[
     drawn("create_over_sole_copy", Full.run(8), &[SoleCopies], ANY),
     drawn("track_in_empty_store", Mixed.run(5), &[], |it| it.has(Load::Tracking) && !it.options.evicts()),
     // A key that an owner holds stays, and is found.
-    drawn("change_leaves_cold_keys", Room.run(54), &[OrderlyChange], ANY),
+    drawn("change_leaves_cold_keys", Room.run(71), &[OrderlyChange], ANY),
     drawn("miss_without_home", Room.run(87), &[Throttle], ANY),
 ];
 
