@@ -9,4 +9,6 @@ pub enum Completeness {
     Declined,
     /// It has evicted values, so another owner may be alone with any key. It may have declined keys, too.
     Evicted,
+    /// It hides values until other owners have vouched for them. So even as their home it cannot tell that a key is missing.
+    InDoubt,
 }

@@ -85,6 +85,7 @@ impl Coordinator {
                 level == Consistency::One
                     && !local.defers_to_home(view, vnode, view.my_index())
                     && !local.vnodes.declined.contains(vnode)
+                    && !local.has_own_doubts(vnode)
             }
             None => self.replicas.local.is_sure_of_misses(vnode, now),
         }

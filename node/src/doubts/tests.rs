@@ -87,3 +87,17 @@ async fn missed_keys_arrive_in_pages_and_are_refused_beyond_their_limit() {
     nodes[1].replicas().forward_doubts(nodes[0].id(), owner, Vnode(0)..=Vnode(0)).await.unwrap();
     assert!(nodes[1].replicas().local.vnodes.doubts.of(owner) == kept);
 }
+
+#[tokio::test]
+async fn a_read_at_one_looks_beyond_a_home_that_hides_the_value() {
+    for holder in 1..3 {
+        let nodes = TestNode::cluster(3, 3).await;
+        let [(key, _), _] = [0, holder].map(|it| put_value(&nodes[it].replicas().local, "page"));
+        let (home, id) = (&nodes[0].replicas().local, nodes[0].id());
+        home.keep_doubts(id, doubt_about(home, id, "*"));
+        for node in &nodes {
+            let read = node.coordinator().get(key.clone(), &RequestOptions::default()).await;
+            assert!(read.unwrap().value.is_some());
+        }
+    }
+}

@@ -119,7 +119,7 @@ impl LocalReplica {
             && self.time.is_trusted()
     }
 
-    /// The same by the newest view, which must have this `fence`.
+    /// Whether this node takes part in refetches of `vnode` by the newest view, which must have this `fence`.
     pub(crate) fn refetches_under(&self, vnode: Vnode, fence: u64) -> bool {
         let view = self.cluster.glance();
         admits(&view, vnode, fence) && self.takes_part_in_refetch(&view, vnode)

@@ -50,7 +50,7 @@ impl Store {
         has_any.store(!vnodes.is_empty(), Relaxed);
     }
 
-    /// Has requests find the values in doubt of `vnode`, until it has none. Other owners still cannot fetch them.
+    /// Lets requests find the values in doubt of `vnode`, until it has none. Other owners still cannot fetch them.
     pub fn show_in_doubt(&self, vnode: Vnode) {
         self.agreement.doubts.vnodes.write().entry(vnode).and_modify(|it| it.is_shown = true);
     }

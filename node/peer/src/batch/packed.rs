@@ -166,7 +166,7 @@ macro_rules! enums {
 enums! {
     Absent { Replaceable, Removable, Expendable }
     AcceptKind { Store, Stage, Commit }
-    Completeness { Complete, Declined, Evicted }
+    Completeness { Complete, Declined, Evicted, InDoubt }
     Grant { Granted, Withheld, Outbid }
     TransactionState { Cleared, Staged, Committed }
 }

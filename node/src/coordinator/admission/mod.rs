@@ -117,7 +117,7 @@ impl Coordinator {
         Need::of(&self.cluster.glance(), key, level, is_atomic)
     }
 
-    /// The same for a read. In a full cache its miss waits for the home, and above ONE for all owners.
+    /// What a read may have to wait for. In a full cache its miss waits for the home, and above ONE for all owners.
     pub(crate) fn need_of_read(&self, key: &[u8], level: Consistency) -> Need {
         let view = self.cluster.glance();
         let awaits_slow = |vnode| match level {

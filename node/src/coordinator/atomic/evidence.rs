@@ -81,7 +81,7 @@ impl Evidence {
         self.may_have_evicted |= promise.copies.iter().flatten().any(|copy| copy.is_evicted);
         self.may_have_evicted |= self.promises.first().is_some_and(|(_, own)| !own.votes)
             && promise.votes
-            && promise.completeness.is_none_or(|it| it == Completeness::Evicted);
+            && promise.completeness.is_none_or(|it| it >= Completeness::Evicted);
         self.promises.push((owner, promise));
     }
 

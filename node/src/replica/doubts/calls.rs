@@ -1,6 +1,9 @@
 //! Carries doubts between nodes, and asks owners whether another one is absent. A node of 0.1.5 gets the calls that it knows.
 
-use crate::{limits, replica::Replicas};
+use crate::{
+    limits,
+    replica::{LocalReplica, Replicas},
+};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::message::{
@@ -44,7 +47,7 @@ impl Replicas {
         }
     }
 
-    /// Has all `keepers` keep these doubts for the member `owner`. Returns whether they all do.
+    /// Asks all `keepers` to keep these doubts for the member `owner`. Returns whether they all do.
     pub(crate) async fn leave_doubts(
         &self,
         view: &ClusterView,
@@ -57,12 +60,12 @@ impl Replicas {
         join_all(Vec::from_iter(each)).await.into_iter().all(|is_kept| is_kept)
     }
 
-    /// Has `keeper`, which may be `owner` itself, keep these doubts. Returns whether it does.
+    /// Asks `keeper`, which may be `owner` itself, to keep these doubts. Returns whether it does.
     pub(crate) async fn give_doubts(&self, keeper: &NodeId, owner: &NodeId, page: &DoubtPage) -> bool {
         match self.ask(keeper, KeepDoubtPage { owner: owner.clone(), page: page.clone() }, TIMEOUT).await {
             Err(PeerError::UnknownCall) => {
-                let each =
-                    as_patterns(owner, page).map(|doubt| self.ask(keeper, KeepDoubt { doubt }, TIMEOUT));
+                let each = as_patterns(&self.local, owner, page)
+                    .map(|doubt| self.ask(keeper, KeepDoubt { doubt }, TIMEOUT));
                 !join_all(Vec::from_iter(each)).await.contains(&Err(PeerError::NoReply))
             }
             reply => reply == Ok(true),
@@ -120,13 +123,35 @@ impl Replicas {
     }
 }
 
-/// The doubts of `page` for a node of 0.1.5. That knows no missed keys, so these concern their whole vnodes.
-fn as_patterns(owner: &NodeId, page: &DoubtPage) -> impl Iterator<Item = Doubt> {
+/// The doubts of `page` for a node of 0.1.5. That knows no missed keys, so these concern all keys of their vnodes.
+///
+/// Only rounds miss keys that have an odd number of owners. Their edits outrank all settled values, so those are not in doubt.
+fn as_patterns(local: &LocalReplica, owner: &NodeId, page: &DoubtPage) -> impl Iterator<Item = Doubt> {
+    let view = local.cluster.view();
+    let above = |vnode| local.store.watermarks(vnode).settled.filter(|_| view.owners(vnode).len() % 2 == 1);
     let mut newest = BTreeMap::<Vnode, Tag>::new();
     for ((vnode, _), through) in &page.missed {
         newest.entry(*vnode).and_modify(|it| *it = (*it).max(*through)).or_insert(*through);
     }
-    let vnodes = newest.into_iter().map(|(vnode, through)| (vnode, TagRange { above: None, through }));
+    let vnodes =
+        newest.into_iter().map(|(vnode, through)| (vnode, TagRange { above: above(vnode), through }));
     let missed = Some(Doubt { owner: owner.clone(), keys: None, vnodes: vnodes.collect() });
     page.patterns.iter().cloned().chain(missed.filter(|it| !it.vnodes.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{assembly::testing::TestNode, store::Watermarks};
+
+    #[tokio::test]
+    async fn the_missed_keys_of_rounds_cost_a_node_of_the_last_release_no_settled_value() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let (local, settled) = (&nodes[0].replicas().local, Some(Tag::FIRST));
+        local.store.adopt(Vnode(0), Watermarks { sealed: settled, confirmed: settled, settled });
+        let through = Tag::from_bits(1 << 40 | 1).unwrap();
+        let page = DoubtPage { missed: vec![((Vnode(0), 7), through)], ..DoubtPage::default() };
+        let doubts = Vec::from_iter(as_patterns(local, nodes[1].id(), &page).map(|it| it.vnodes));
+        assert_eq!(doubts, [[(Vnode(0), TagRange { above: settled, through })]]);
+    }
 }

@@ -151,6 +151,12 @@ impl LocalReplica {
         });
     }
 
+    /// Whether this node has yet to resolve a doubt about `vnode`.
+    #[inline]
+    pub(crate) fn has_own_doubts(&self, vnode: Vnode) -> bool {
+        self.vnodes.doubts.concern_vnode(vnode, |owner| owner == self.cluster.glance().me())
+    }
+
     /// Whether a value that this node lacks is in doubt on another owner that `is_meant`. A copy of it would vouch for it.
     pub(crate) fn doubts_value(
         &self,

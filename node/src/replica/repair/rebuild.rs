@@ -53,10 +53,7 @@ impl RepairSource<'_> {
     ) -> Result<(), Refusal> {
         self.local.may_be_pulled(vnodes, source_generation)?;
         // A page would have the values in doubt.
-        if vnodes
-            .iter()
-            .any(|vnode| self.vnodes.doubts.concern_vnode(*vnode, |it| it == self.cluster.glance().me()))
-        {
+        if vnodes.iter().any(|vnode| self.local.has_own_doubts(*vnode)) {
             return Err(Refusal::Starting);
         }
         self.cluster.observe_generation(node, generation);

@@ -93,7 +93,7 @@ impl Shard {
         self.policy.list_of_new(new.hash, cause == Cause::User)
     }
 
-    /// Has an extra copy from a rebuild go before those that were read on their source.
+    /// Lets an extra copy from a rebuild go before those that were read on their source.
     pub(super) fn note_rebuilt(&mut self, at: Loc, hash: u64) {
         // The first use of a key is its write.
         if self.copies.as_ref().is_some_and(|copies| self.entries.list(at) == copies.lists.extra)

@@ -19,11 +19,11 @@ const DIAL_PAUSE: Duration = Duration::from_millis(10);
 impl Driver<'_, '_> {
     /// Notes that an owner lacks the key, and is not known to be complete.
     pub(super) fn note_gap(&mut self, completeness: Option<Completeness>) {
-        if completeness == Some(Completeness::Evicted) {
+        if completeness >= Some(Completeness::Evicted) {
             self.batch.coordinator.replicas.local.vnodes.popularity.note_eviction();
         }
         self.request.history.has_met_gap = true;
-        let sought = self.sole_holders();
+        let sought = self.sole_holders(completeness);
         if let Stage::Reading(read) = &mut self.request.stage {
             read.terms.sought |= sought;
         }
@@ -31,13 +31,14 @@ impl Driver<'_, '_> {
 
     /// The owners that may be alone with its key. A plain read at ONE does not look beyond the home. The owners before the home keep
     /// their cold keys while they catch up, and right after this node's start gossip believes none of them.
-    fn sole_holders(&self) -> Places {
+    fn sole_holders(&self, completeness: Option<Completeness>) -> Places {
         let (view, vnode) = (self.view(), self.request.vnode);
         let owners = view.owners(vnode);
         match &self.request.stage {
             // A write needs no value for its tag, and the leader checks a change of expiry at ONE.
             _ if self.request.job.reads_for_tag() || self.request.history.is_at_one => 0,
             Stage::Reading(read) if read.compares() => first_places(owners.len()),
+            _ if completeness == Some(Completeness::InDoubt) => first_places(owners.len()),
             _ => {
                 let home = home(view, vnode).and_then(|home| owners.iter().position(|it| *it == home));
                 first_places(home.map_or(owners.len(), |place| place + 1))

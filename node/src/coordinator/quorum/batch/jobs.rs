@@ -376,7 +376,7 @@ impl Driver<'_, '_> {
         }
     }
 
-    /// The same once it is known whether a missing key `may_be_elsewhere`.
+    /// Changes the expiry of what was `found`, once it is known whether a missing key `may_be_elsewhere`.
     pub(super) fn decide_expiry(&mut self, expire: Expire, found: Found, may_be_elsewhere: bool) {
         let mut touch = match expire.decide(&found, may_be_elsewhere, self.batch.now.millis()) {
             Ok(Decision::Touch(touch)) => touch,
