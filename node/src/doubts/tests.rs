@@ -82,10 +82,11 @@ async fn missed_keys_arrive_in_pages_and_are_refused_beyond_their_limit() {
     };
     let kept = missed(2 * limits::DOUBT_PAGE_KEYS + 1);
     assert!(
-        keeper.keep_doubts(owner, kept.clone()) && !keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS))
+        keeper.keep_doubts(owner, kept.clone()) && !keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS + 1))
     );
     nodes[1].replicas().forward_doubts(nodes[0].id(), owner, Vnode(0)..=Vnode(0)).await.unwrap();
     assert!(nodes[1].replicas().local.vnodes.doubts.of(owner) == kept);
+    assert!(keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS)) && keeper.keep_doubts(owner, kept));
 }
 
 #[tokio::test]

@@ -27,11 +27,18 @@ impl Replicas {
         owner: u16,
     ) -> Result<Option<u16>, PeerError> {
         let owner = &view.member(owner).node_id;
-        let each = witnesses.iter().map(|witness| self.sees_absent(&view.member(*witness).node_id, owner));
-        let replies = join_all(Vec::from_iter(each)).await;
+        let nodes = witnesses.iter().map(|witness| &view.member(*witness).node_id);
+        let mut replies = join_all(Vec::from_iter(nodes.clone().map(|it| self.sees_absent(it, owner)))).await;
+        // A node of 0.1.5 tells only whether its link stands, which outlasts an owner by seconds. So it counts only if all are such.
+        if replies.iter().all(|reply| *reply == Err(PeerError::UnknownCall)) {
+            let each = nodes.map(|it| self.peers.ask(it, Dial { node: owner.clone() }, TIMEOUT));
+            let dialled = join_all(Vec::from_iter(each)).await;
+            replies = dialled.into_iter().map(|reply| reply.map(|(is_up, _)| !is_up)).collect();
+        }
         match witnesses.iter().zip(&replies).find(|(_, reply)| **reply == Ok(false)) {
             Some((witness, _)) => Ok(Some(*witness)),
-            None => replies.into_iter().try_for_each(|reply| reply.map(drop)).map(|()| None),
+            None if replies.contains(&Err(PeerError::NoReply)) => Err(PeerError::NoReply),
+            None => Ok(None),
         }
     }
 
@@ -39,12 +46,7 @@ impl Replicas {
         if witness == self.local.cluster.view().me() {
             return Ok(self.peers.finds_absent(owner).await);
         }
-        match self.peers.ask(witness, SeesAbsent { owner: owner.clone() }, TIMEOUT).await {
-            Err(PeerError::UnknownCall) => {
-                self.peers.ask(witness, Dial { node: owner.clone() }, TIMEOUT).await.map(|(is_up, _)| !is_up)
-            }
-            reply => reply,
-        }
+        self.peers.ask(witness, SeesAbsent { owner: owner.clone() }, TIMEOUT).await
     }
 
     /// Asks all `keepers` to keep these doubts for the member `owner`. Returns whether they all do.

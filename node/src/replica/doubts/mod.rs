@@ -122,7 +122,8 @@ impl LocalReplica {
             // Its own have room of their own, or two full owners could never deliver to each other.
             let alike = kept.sets().filter(|(other, _)| (*other == view.me()) == (owner == view.me()));
             let missed: usize = alike.map(|(_, set)| set.missed_count()).sum();
-            if missed + page.missed.len() > limits::DOUBT_KEYS {
+            let is_kept = |key| kept.pending.get(owner).is_some_and(|set| set.has_missed(key));
+            if missed + page.missed.iter().filter(|(key, _)| !is_kept(*key)).count() > limits::DOUBT_KEYS {
                 return false;
             }
             if kept.sets().map(|(_, set)| set.pattern_bytes()).sum::<usize>() >= limits::DOUBT_BYTES {

@@ -86,6 +86,10 @@ impl DoubtSet {
         self.patterns.is_empty() && self.missed.is_empty()
     }
 
+    pub(super) fn has_missed(&self, (vnode, hash): HashedKey) -> bool {
+        self.missed.get(&vnode).is_some_and(|it| it.contains_key(&hash))
+    }
+
     pub(super) fn missed_count(&self) -> usize {
         self.missed_count
     }
