@@ -37,7 +37,9 @@ async fn resolve(replicas: &Replicas, view: &ClusterView, doubts: &DoubtPage) {
     // Vnodes with the same owners share their messages.
     let mut groups = BTreeMap::<BTreeSet<u16>, BTreeSet<Vnode>>::new();
     for vnode in doubts.vnodes() {
-        groups.entry(view.co_owners(vnode).collect()).or_default().insert(vnode);
+        // During a change of members, an owner that goes may have the only other copy.
+        let others = view.holders(vnode).into_iter().filter(|it| Some(*it) != view.my_index());
+        groups.entry(others.collect()).or_default().insert(vnode);
     }
     for (mut others, vnodes) in groups {
         // It does without owners that are down, unless all are: this node may be the one that is cut off.

@@ -26,12 +26,18 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-use tokio::{task::yield_now, time::sleep};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 /// How long an heir has to fetch the keys of one message.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before it tries again. A new owner takes no keys of a vnode until it has rebuilt that.
 const RETRY: Duration = Duration::from_millis(200);
+
+/// A change of members waits so long for an heir that this node cannot reach. A broken link must not hold it up until it is given up.
+const REACH: Duration = Duration::from_secs(10);
 
 /// What this node has to hand over.
 #[derive(Default)]
@@ -44,6 +50,8 @@ struct Duties {
     stood_in: BTreeSet<Vnode>,
     /// Those that an heir has taken, until their values are demoted.
     handed: BTreeSet<Vnode>,
+    /// Since when each heir has been out of reach.
+    unreached: BTreeMap<u16, Instant>,
 }
 
 impl Duties {
@@ -71,6 +79,19 @@ impl Duties {
         due
     }
 
+    /// Whether a change has to wait for one of these `heirs`.
+    fn awaits(
+        &mut self,
+        heirs: impl Iterator<Item = u16>,
+        reaches: impl Fn(u16) -> bool,
+        now: Instant,
+    ) -> bool {
+        let (reached, unreached): (Vec<_>, Vec<_>) = heirs.partition(|heir| reaches(*heir));
+        let since = |heir| (heir, self.unreached.get(&heir).copied().unwrap_or(now));
+        self.unreached = unreached.into_iter().map(since).collect();
+        !reached.is_empty() || self.unreached.values().any(|since| now < *since + REACH)
+    }
+
     fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
         self.taken.insert((vnode, heir, view.member(heir).generation));
         self.handed.insert(vnode);
@@ -90,7 +111,8 @@ pub(super) async fn follow(replicas: &Replicas) {
         let view = views.borrow_and_update().clone();
         // What this node rebuilds, other owners have.
         let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready);
-        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), due.is_empty());
+        let awaits = duties.awaits(due.keys().copied(), |heir| replicas.can_ask(&view, heir), Instant::now());
+        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), !awaits);
         let each = due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, *heir, vnodes));
         let mut is_complete = true;
         for ((heir, vnodes), taken) in due.iter().zip(join_all(Vec::from_iter(each)).await) {
@@ -148,6 +170,14 @@ async fn demote(store: &Store, vnode: Vnode) {
 mod tests {
     use super::*;
     use crate::test_support::{cluster_of, node_id};
+
+    #[test]
+    fn a_change_waits_only_for_a_while_for_an_heir_beyond_a_broken_link() {
+        let (mut duties, now) = (Duties::default(), Instant::now());
+        let mut awaits = |heirs: &[u16], at| duties.awaits(heirs.iter().copied(), |heir| heir == 1, at);
+        assert!(awaits(&[2], now) && awaits(&[2], now + REACH / 2) && awaits(&[1, 2], now + REACH));
+        assert!(!awaits(&[2], now + REACH) && !awaits(&[], now + REACH));
+    }
 
     #[test]
     fn a_stand_in_hands_a_vnode_back_once_its_home_serves_again() {

@@ -93,7 +93,7 @@ const DRAWN: &[Drawn] = &[
     drawn("hear_other_clusters", Churn.run(1), &[Neighbours], ANY),
     // A check tells what a request would meet.
     drawn("count_undialled_owners", Churn.run(41), &[Undialable], ANY),
-    drawn("check_one_owner_set", Churn.run(37), &[Change], |it| it.options.nodes >= 5),
+    drawn("check_one_owner_set", Churn.run(73), &[Change], |it| it.options.nodes >= 5),
     // A connection sees its own atomic operations.
     drawn("read_any_owner_after_edit", Atomic.run(1), &[], ANY),
     // A node that was frozen or cut off finishes what has begun, and starts nothing that its clients have given up.
@@ -104,7 +104,7 @@ const DRAWN: &[Drawn] = &[
     drawn("list_without_doubt", Full.run(17), &[SoleCopies], |it| it.options.old_nodes.is_empty()),
     drawn("expire_trusts_a_miss", Full.run(1), &[SoleCopies], ANY),
     drawn("forget_without_doubt", Full.run(25), &[Forgetting], |it| it.options.old_nodes.is_empty()),
-    drawn("create_over_sole_copy", Full.run(8), &[SoleCopies], ANY),
+    drawn("create_over_sole_copy", Full.run(30), &[SoleCopies], ANY),
     drawn("track_in_empty_store", Mixed.run(5), &[], |it| it.has(Load::Tracking) && !it.options.evicts()),
     // A key that an owner holds stays, and is found.
     drawn("change_leaves_cold_keys", Room.run(71), &[OrderlyChange], ANY),

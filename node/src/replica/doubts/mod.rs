@@ -114,7 +114,10 @@ impl LocalReplica {
         page.retain(|vnode| {
             vnode.0 < record.table().vnodes() && (owner != view.me() || has_own_values(vnode))
         });
-        page.patterns.retain(|it| it.keys.is_some() || !crate::mutant::active("forget_without_doubt"));
+        if crate::mutant::active("forget_without_doubt") {
+            page.patterns.retain(|it| it.keys.is_some());
+            page.missed.clear();
+        }
         if page.is_empty() {
             return true;
         }
