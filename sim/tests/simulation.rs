@@ -19,6 +19,8 @@ const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
 const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
 /// Seeds in which a read gave up a paused home without a hedge, while another owner held the key.
 const UNHEDGED: [u64; 2] = [Room.run(104), Room.run(179)];
+/// A seed in which a read repair failed as a change of members began, and the read missed a key that one owner held.
+const UNREPAIRED: u64 = Room.run(217);
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
@@ -87,7 +89,8 @@ fn clusters_keep_their_promises_under_faults() {
         (0..FLASH_RUNS).flat_map(|run| [Plain, Atomic].map(|it| it.with_flash(true).run(7 * run).unwrap()));
     batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
-        batch.merge(plan.run_these(RARE.iter().copied().chain(HELD_UP).chain(UNHEDGED), &simulation, || {}));
+        let pinned = RARE.iter().copied().chain(HELD_UP).chain(UNHEDGED).chain([UNREPAIRED]);
+        batch.merge(plan.run_these(pinned, &simulation, || {}));
     }
     println!("{batch}");
     tell(&batch);

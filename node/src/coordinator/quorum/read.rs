@@ -13,7 +13,7 @@
 //! - **A miss** of an owner that is not complete is not [final](is_final) until the home has answered.
 //!
 //! If a repair fails, the remaining owners are asked. If too few of all take the winner, the answer comes from those that lack
-//! it, provided they meet every quorum.
+//! it, provided they meet every quorum. An owner that may have evicted the winner is not among those, unless the repair lacked room.
 
 use super::{Places, first_places, mutants};
 use crate::{coordinator::finality::is_final, mutant};
@@ -159,7 +159,8 @@ pub(super) struct Read {
     /// The least such tag that shows an answer to be from before the owners agreed.
     outdated_by: u64,
     differs: bool,
-    has_gap: bool,
+    /// Those that have a [gap](Vote::has_gap).
+    gaps: Places,
     /// The sought owners that it does without.
     passed_over: Places,
     /// An owner holds a value that a later write has replaced.
@@ -245,7 +246,7 @@ impl Read {
         if self.is_contradicted() || (self.mode == Mode::Brief && self.differs) {
             return Step::Again(if self.mode == Mode::Brief { Mode::Detailed } else { self.mode });
         }
-        if self.has_gap && self.terms.widens && !self.is_late {
+        if self.has_gap() && self.terms.widens && !self.is_late {
             return Step::Again(self.mode);
         }
         let (candidates, unheard) = (self.candidates(), self.unheard.count_ones() as u8);
@@ -326,7 +327,7 @@ impl Read {
         let is_gap = self.terms.required == 1 && !self.terms.is_binding && version.and(self.newest).is_none();
         self.differs |= self.answered != 0 && version != self.newest && self.compares() && !is_gap;
         self.answered |= owner;
-        self.has_gap |= vote.has_gap();
+        self.gaps |= Places::from(vote.has_gap()) << place;
         if vote.completeness == Some(Completeness::Declined) {
             self.terms.believed &= !owner;
         }
@@ -372,9 +373,10 @@ impl Read {
         self.is_late = true;
     }
 
-    /// The next attempt after a read repair has failed, if there is one.
-    pub(super) fn without_repair(&self) -> Option<Mode> {
-        let older = self.answered & !self.holders;
+    /// The next attempt after a read repair has failed, if there is one. It `lacked_room`, or else owners within reach.
+    pub(super) fn without_repair(&self, lacked_room: bool) -> Option<Mode> {
+        // An owner with a gap may have acknowledged the winner, and evicted it since.
+        let older = self.answered & !self.holders & if lacked_room { Places::MAX } else { !self.gaps };
         let without = Mode::Without(self.holders);
         match self.mode {
             Mode::Brief | Mode::Detailed if self.candidates() | self.unheard != 0 => Some(Mode::All),
@@ -396,7 +398,7 @@ impl Read {
     /// Whether an owner that has answered has a [gap](Vote::has_gap).
     #[inline]
     pub(super) fn has_gap(&self) -> bool {
-        self.has_gap
+        self.gaps != 0
     }
 
     /// The version whose payload it has.
@@ -527,7 +529,7 @@ impl Read {
             return Step::TimedOut;
         }
         let sought = || self.terms.sought & !(self.answered | self.passed_over | self.ahead());
-        if !is_final(!self.has_gap, || sought() == 0)
+        if !is_final(!self.has_gap(), || sought() == 0)
             && self.found().is_none()
             && !mutant::active("miss_without_home")
         {

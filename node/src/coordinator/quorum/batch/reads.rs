@@ -499,11 +499,10 @@ impl Driver<'_, '_> {
             return self.after_owners(Found { repaired: true, is_agreed: false, ..found });
         }
         sometimes("repair failed");
-        match (result, read.without_repair()) {
+        let lacked_room = matches!(result, Some(Err(Failure::Full { .. })));
+        match (result, read.without_repair(lacked_room)) {
             (Some(_), Some(mode)) => self.read(mode),
-            (Some(Err(Failure::Full { .. })), None) => {
-                self.fail_read(CoordinatorError::Full { maybe: false })
-            }
+            (Some(_), None) if lacked_room => self.fail_read(CoordinatorError::Full { maybe: false }),
             (Some(_), None) => self.fail_read(self.unavailable(level, read.holders().into(), false)),
             (None, _) => self.fail_read(self.timed_out(level, (read.terms.required, read.answered()), false)),
         }
@@ -526,12 +525,15 @@ impl Driver<'_, '_> {
         self.enter(Stage::Busy);
         self.request.payload = Payload::None;
         let decided = async move { coordinator.read_decided(&key, deadline).await };
-        self.on_output(decided, move |driver, decided| match (decided, read.without_repair()) {
-            (Ok(entry), _) => driver.after_owners(Found { repaired: true, ..found.holding(entry) }),
-            (Err(CoordinatorError::Unavailable { .. } | CoordinatorError::Full { .. }), Some(mode)) => {
-                driver.read(mode);
+        self.on_output(decided, move |driver, decided| {
+            let lacked_room = matches!(decided, Err(CoordinatorError::Full { .. }));
+            match (decided, read.without_repair(lacked_room)) {
+                (Ok(entry), _) => driver.after_owners(Found { repaired: true, ..found.holding(entry) }),
+                (Err(CoordinatorError::Unavailable { .. } | CoordinatorError::Full { .. }), Some(mode)) => {
+                    driver.read(mode);
+                }
+                (Err(error), _) => driver.fail_read(error),
             }
-            (Err(error), _) => driver.fail_read(error),
         });
     }
 

@@ -178,11 +178,24 @@ fn a_version_that_too_few_owners_take_is_left_out() {
     let mut mode = Mode::Detailed;
     for (lagging, next) in [(0b010, Mode::All), (0b110, Mode::Without(0b001))] {
         let (read, step) = run(terms, mode, &votes);
-        assert_eq!((step, read.without_repair()), (Step::Repair { holders: 0b001, lagging }, Some(next)));
+        assert_eq!(
+            (step, read.without_repair(false)),
+            (Step::Repair { holders: 0b001, lagging }, Some(next))
+        );
         mode = next;
     }
     let (read, step) = run(terms, mode, &votes);
     assert_eq!((step, read.found()), (Step::Done, value(1).version));
+}
+
+#[test]
+fn owners_that_may_have_evicted_a_version_do_not_show_that_no_quorum_had_it() {
+    let next = |other: Vote, lacked_room| {
+        run(at(Consistency::Quorum), Mode::All, &[value(2), other, other]).0.without_repair(lacked_room)
+    };
+    assert_eq!(next(nothing(), false), Some(Mode::Without(0b001)));
+    assert_eq!(next(lacking(None), false), None);
+    assert_eq!(next(lacking(None), true), Some(Mode::Without(0b001)));
 }
 
 #[test]
