@@ -49,6 +49,7 @@ impl Driver {
         self.link.opened.notify_waiters();
         tracing::debug!(target: LOG, peer = %self.link.target, "peer link up");
         let error = self.exchange(stream).await;
+        *self.link.since.lock() = Instant::now();
         self.link.close();
         self.link.tell(&self.cluster, false);
         disconnect(&self.in_flight, u64::MAX);
@@ -457,6 +458,7 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
             () = tokio::time::sleep(SWEEP) => {}
         }
         let now = Instant::now();
+        pulse.lock().look(now);
         link.queue.lock().close_old_batch(now);
         let is_spared = |id, it: &InFlight| {
             link.is_bulk

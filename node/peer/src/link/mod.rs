@@ -148,7 +148,7 @@ pub struct Link {
     created: Instant,
     // Held for an instant.
     pulse: Mutex<Pulse>,
-    // Touched when the stream begins and when an operator asks.
+    /// When the last stream began or ended. Held for an instant.
     since: Mutex<Instant>,
     /// Why the last call has failed, until a stream stands. Held for an instant.
     dial_error: Mutex<Option<String>>,
@@ -269,6 +269,12 @@ impl Link {
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.is_up().then(|| self.since.lock().elapsed())
+    }
+
+    /// For how long no stream has stood.
+    #[must_use]
+    pub fn down_for(&self) -> Duration {
+        if self.is_up() { Duration::ZERO } else { self.since.lock().elapsed() }
     }
 
     /// The shortest time that an answer took since the last call; `None` without answers. Queues and requests that wait by

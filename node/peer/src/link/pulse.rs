@@ -22,6 +22,8 @@ const LULL: Duration = Duration::from_millis(250);
 pub(super) struct Pulse {
     /// Since when the peer has owed an answer and said nothing.
     owes_since: Option<Instant>,
+    /// When this node last looked for answers.
+    looked: Option<Instant>,
     /// It has let an operation expire since.
     has_missed: bool,
     /// The present stream took the place of a silent one, and nothing has been heard since.
@@ -67,6 +69,18 @@ impl Pulse {
     /// Whether the request `id` or its answer may still be travelling. A stream keeps its order.
     pub(super) fn is_under_way(&self, id: u64, now: Instant) -> bool {
         id > self.last_answer && self.silence(now) < SILENCE
+    }
+
+    /// This node looks for answers, as it does many times a second while any are owed. A long gap is its own pause, in which it could
+    /// hear nothing, and does not count as silence.
+    pub(super) fn look(&mut self, now: Instant) {
+        let looked = self.looked.replace(now);
+        if let Some(since) = &mut self.owes_since {
+            let gap = now.saturating_duration_since(looked.map_or(*since, |looked| looked.max(*since)));
+            if gap > QUIET {
+                *since += gap;
+            }
+        }
     }
 
     /// An operation has expired.
@@ -122,6 +136,19 @@ mod tests {
         assert_eq!(pulse.silence(at(1_600)), Duration::from_millis(100));
         assert_eq!(pulse.heard(at(1_600), false), Duration::from_millis(100));
         assert!(!pulse.owes() && !pulse.is_quiet(at(60_000)));
+    }
+
+    #[test]
+    fn a_pause_of_this_node_is_no_silence_of_its_peer() {
+        let (start, mut pulse) = (Instant::now(), Pulse::default());
+        let at = |ms| start + Duration::from_millis(ms);
+        pulse.asked(at(0));
+        pulse.look(at(20));
+        pulse.look(at(5_020));
+        pulse.missed();
+        assert_eq!(pulse.silence(at(5_020)), Duration::from_millis(20));
+        (1..=50).for_each(|sweep| pulse.look(at(5_020 + 20 * sweep)));
+        assert!(pulse.fails(at(6_020), SILENCE));
     }
 
     #[test]
