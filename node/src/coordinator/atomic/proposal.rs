@@ -289,8 +289,8 @@ impl Draft<'_> {
         Ok(decision)
     }
 
-    /// A program that may write has acted on every miss: `SREM` has removed nothing, and `HSET` has begun a new hash. So all owners
-    /// are asked. A value that a silent one holds must not return, so a key without an edit gets a tombstone. False if there is no room for one.
+    /// A program has acted on every miss: `HGET` has found nothing, and `HSET` has begun a new hash. So all owners are asked.
+    /// If it may write, a value that a silent one holds must not return, so a key without an edit gets a tombstone. False if there is no room for one.
     fn confirm_misses(&mut self, program: &Call, workspace: &mut Workspace<'_>) -> bool {
         let evidence = self.evidence;
         let unsure =
@@ -298,7 +298,7 @@ impl Draft<'_> {
         let unsure =
             unsure.filter(|(_, cell)| !(cell.is_rewritten && mutant::active("create_over_sole_copy")));
         let unsure = Vec::from_iter(unsure.map(|(named, cell)| (named, cell.is_rewritten)));
-        if unsure.is_empty() || program::is_query(program) {
+        if unsure.is_empty() {
             return true;
         }
         self.lacks_owners = true;

@@ -117,6 +117,15 @@ fn a_leader_that_rebuilds_goes_by_the_completeness_of_the_others() {
     assert!(!is_unsure(true, None));
 }
 
+#[test]
+fn a_query_that_misses_in_a_full_cache_needs_the_other_owners() {
+    let lacks_owners = |may_have_evicted| {
+        let evidence = Evidence { may_have_evicted, ..evidence(&[empty(), empty()]) };
+        propose(&evidence, &[operation(1, command("HGETALL a"))], calm(), |_| None).lacks_owners
+    };
+    assert_eq!([false, true].map(lacks_owners), [false, true]);
+}
+
 fn round(promises: &[Promise], operations: &[Operation]) -> Proposal {
     propose(&evidence(promises), operations, calm(), |_| None)
 }
