@@ -1,7 +1,7 @@
 //! Workers that keep the store within its limits, and the state file up to date.
 
 use crate::{cores::Ticks, mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 /// How often expired entries are reclaimed.
@@ -30,18 +30,28 @@ pub(super) async fn expire(local: Arc<LocalReplica>, ticks: Ticks, shutdown: Can
         () = shutdown.cancelled() => return,
         () = local.time.wait_trusted() => {}
     }
-    for turn in 0u64.. {
-        tokio::select! {
-            biased;
-            () = shutdown.cancelled() => return,
-            () = ticks.next(EXPIRE_EVERY) => {}
+    // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
+    let keep_up = || local.store.keep_up(|| mutant::judged_at(local.now()));
+    let until_tick = async || {
+        let mut tick = pin!(ticks.next(EXPIRE_EVERY));
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut tick => return,
+                () = local.store.exceeds_limit() => keep_up().await,
+            }
         }
-        local.lanes().expire_outputs(local.now());
-        // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
+    };
+    for turn in 0u64.. {
+        let work = async {
+            until_tick().await;
+            local.lanes().expire_outputs(local.now());
+            keep_up().await;
+        };
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
-            () = local.store.keep_up(|| mutant::judged_at(local.now())) => {}
+            () = work => {}
         }
         if turn.is_multiple_of(LOSS_TURNS)
             && let (keys @ 1.., bytes) = local.store.take_lost()

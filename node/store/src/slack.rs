@@ -2,6 +2,7 @@
 //! need not displace thousands of small ones at once.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::sync::Notify;
 
 /// One part in so many of the store's limit.
 const PART: u64 = 32;
@@ -12,11 +13,18 @@ pub(super) struct Slack {
     awaited: AtomicU64,
     most: AtomicU64,
     taken: AtomicU64,
+    /// Tells that a shard has begun to exceed its limit.
+    pub(super) used: Notify,
 }
 
 impl Slack {
     pub(super) fn new(max_bytes: u64) -> Self {
-        Self { awaited: AtomicU64::new(0), most: AtomicU64::new(max_bytes / PART), taken: AtomicU64::new(0) }
+        Self {
+            awaited: AtomicU64::new(0),
+            most: AtomicU64::new(max_bytes / PART),
+            taken: AtomicU64::new(0),
+            used: Notify::new(),
+        }
     }
 
     #[inline]
@@ -37,6 +45,9 @@ impl Slack {
     pub(super) fn change(&self, from: u64, to: u64) -> bool {
         let most = self.most.load(Relaxed);
         let change = |taken| Some(taken - from + to).filter(|taken| to <= from || *taken <= most);
+        if from == 0 && to > 0 {
+            self.used.notify_one();
+        }
         from == to || self.taken.fetch_update(Relaxed, Relaxed, change).is_ok()
     }
 }

@@ -31,6 +31,12 @@ impl Store {
         }
     }
 
+    /// Waits until a write has left evictions to [`Store::keep_up`].
+    #[doc(hidden)]
+    pub async fn exceeds_limit(&self) {
+        self.slack.used.notified().await;
+    }
+
     /// Visits the shards that were touched or are due, until a whole lap of them is `idle`. A visit counts as `least_steps` at least.
     fn take_steps(&self, idle: &mut usize, now: UnixMillis, budget: usize, least_steps: usize) -> usize {
         self.settle_loan(now);
