@@ -35,6 +35,15 @@ def clock(seconds: float) -> str:
     return time.strftime("%H:%M:%S", time.gmtime(seconds)) + f".{int(seconds % 1 * 1000):03}"
 
 
+def after_any(values: set[Value], effects: list[Effect]) -> set[Value]:
+    """What some of the `effects` can make of `values`, each at most once and in any order."""
+    results: set[Value] = set()
+    layer = {(value, frozenset(range(len(effects)))) for value in values}
+    while layer := {(effects[it](value), left - {it}) for value, left in layer for it in left}:
+        results |= {value for value, _ in layer}
+    return results
+
+
 @dataclass(eq=False)
 class Key:
     name: str
@@ -66,9 +75,7 @@ class Key:
 
     def allowed(self) -> set[Value]:
         values = self.values | self.stale | ({MISSING} if self.may_miss else set())
-        for effect in self.pending:
-            values |= set(map(effect, values))
-        return values
+        return values | after_any(values, self.pending)
 
     def may_seem_missing_after(self, seconds: float) -> bool:
         """Whether only a late holder could excuse the miss of a read that has taken so long."""

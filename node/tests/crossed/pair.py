@@ -194,11 +194,11 @@ class Pair:
         for keys, change in zip(call.targets, [OVERWRITE if call.change.type is STRING else DELETE, DELETE], strict=True):
             Call(self.judge, change, [[key] for key in keys], self.cluster.bystander, self.calm).send().finish()
 
-    def meanwhile(self, terms: Terms) -> None:
+    def meanwhile(self, running: list[Node], terms: Terms) -> None:
         cluster = self.cluster
         fill(cluster, self.state.during_mib)
         write(cluster, self.state.short_lived, value_bytes=10, milliseconds=50)
-        nodes = [node for node in self.todays() if not (node is cluster.subject and self.has(Trait.SILENCES))]
+        nodes = [node for node in running if not (node is cluster.subject and self.has(Trait.SILENCES))]
         self.change_all("during", nodes, terms)
         if self.has(Trait.OUTLASTS):
             self.log("observers during the event")
@@ -229,7 +229,9 @@ class Pair:
         is_unnoticed = self.has(Trait.ANSWERS | Trait.TOGETHER) and not (self.state.old_nodes and event.seconds >= LONG)
         closed = (ConnectionError,) if self.has(Trait.ANSWERS) else ()
         troubled = Terms(has_not_run=closed, keeps_connection=is_unnoticed, may_refuse=self.calm.may_refuse or not is_unnoticed)
-        given_up = (TimeoutError,) if self.has(Trait.SILENCES) and event.seconds >= LONG else ()
+        # One of two members is half of them, and cannot tell whether it is cut off.
+        knows_of_absence = not (self.has(Trait.SEPARATES) and len(cluster.members) == 2)
+        given_up = (TimeoutError,) if self.has(Trait.SILENCES) and event.seconds >= LONG and knows_of_absence else ()
         for node in cluster.nodes:
             node.wait_until_safe_to_stop()
         in_flight = self.connect("in-flight", cluster.subject, replace(troubled, may_crash=self.has(Trait.CRASHES)))
@@ -253,7 +255,8 @@ class Pair:
             call.send()
         self.has_struck.set()
         event.take_hold(cluster, struck)
-        others.append(self.pool.submit(self.meanwhile, troubled))
+        # A node that the end of the event starts may also stop again.
+        others.append(self.pool.submit(self.meanwhile, self.todays(), troubled))
         if self.has(Trait.OUTLASTS):
             finish(others)
         time.sleep(max(0, end - time.monotonic()))
