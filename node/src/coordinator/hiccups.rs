@@ -2,11 +2,11 @@
 //! take a late answer well, and an error that they do not know badly.
 //!
 //! A node's own pause does not count against its requests: they get `request_timeout` again when it resumes. A
-//! request in a single-slot database tries for 3 s to find a quorum. Neither holds where the client has set a deadline.
+//! request in a single-slot database tries to find a quorum until that has been lost for 3 s. Neither holds where the client has set a deadline.
 
 use super::Coordinator;
 use crate::limits;
-use shoal_proto::types::Keyspace;
+use shoal_proto::types::{Consistency, Keyspace};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -37,9 +37,16 @@ impl Coordinator {
         let now = Instant::now();
         let resumed = self.replicas.peers.cores.pauses.resumed();
         let until = match self.single_slot(Keyspace::of(key)) {
+            Some(_) if self.lacks_quorum_for(key) >= SINGLE_SLOT_OUTAGE => None,
             Some(_) => Some(resumed.map_or(began, |it| it.max(began)) + SINGLE_SLOT_OUTAGE),
             None => resumed.map(|resumed| resumed + self.config.live.request_timeout()),
         };
         until.is_some_and(|until| now < until.min(began + limits::REQUEST_TIMEOUT))
+    }
+
+    fn lacks_quorum_for(&self, key: &[u8]) -> Duration {
+        let view = self.cluster.view();
+        let quorum = |vnode| Consistency::Quorum.required(view.owners(vnode).len());
+        view.vnode_of(key).map_or(Duration::ZERO, |vnode| self.outage(&view, vnode, quorum(vnode)))
     }
 }

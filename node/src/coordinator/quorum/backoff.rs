@@ -1,4 +1,6 @@
 //! What a request does when too few owners can be asked: it calls them, and tries again for a while.
+//!
+//! That while counts from the start of the outage, so only the first requests wait.
 
 use crate::coordinator::{Coordinator, CoordinatorError};
 use shoal_membership::{ClusterView, hooks::sometimes};
@@ -12,8 +14,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 impl Coordinator {
-    /// The pause after which a request that has ended with `error` tries again, if it does: that an owner counts as dead, or was
-    /// out of reach a moment ago, says little of now. The request has `paused` so often, and used `elapsed` of its `timeout`.
+    /// The pause after which a request that has ended with `error` tries again, if it does: that an owner was out of reach a moment
+    /// ago says little of now. The request has `paused` so often, and used `elapsed` of its `timeout`.
     pub(in crate::coordinator) fn backoff(
         &self,
         vnode: Vnode,
@@ -22,14 +24,29 @@ impl Coordinator {
         (elapsed, timeout): (Duration, Duration),
     ) -> Option<Duration> {
         let &CoordinatorError::Unavailable { required, maybe, .. } = error else { return None };
-        let pause = pause(paused, elapsed, timeout, are_heard(&self.cluster.view(), vnode, required))?;
+        let view = self.cluster.view();
+        let waited = elapsed.max(self.outage(&view, vnode, required));
+        self.call_owners(vnode);
+        let pause = pause(paused, waited, timeout, are_heard(&view, vnode, required))?;
         // What owners may have been sent already is more than the request needs.
         if maybe && !self.may_add() {
             return None;
         }
         sometimes("owners looked for again");
-        self.call_owners(vnode);
         Some(pause)
+    }
+
+    /// For how long so many owners of `vnode` have been down that fewer than `required` are left.
+    pub(in crate::coordinator) fn outage(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        required: usize,
+    ) -> Duration {
+        let mut times =
+            Vec::from_iter(view.owners(vnode).iter().map(|it| self.replicas.peers.down_for(view, *it)));
+        times.sort_unstable();
+        required.checked_sub(1).and_then(|last| times.get(last).copied()).unwrap_or_default()
     }
 
     /// Dials the owners that cannot be asked.

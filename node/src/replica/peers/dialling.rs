@@ -96,6 +96,20 @@ impl Peers {
         error.is_some_and(|error| error.to_lowercase().contains("connection refused"))
     }
 
+    /// For how long the member at `owner` has counted as down, as far as this node was there to see it.
+    ///
+    /// One that gossips again may only lack a new link, so its time does not count until the dialling has failed for good.
+    pub(crate) fn down_for(&self, view: &ClusterView, owner: u16) -> Duration {
+        let (node, me) = (&view.member(owner).node_id, view.my_index());
+        let is_down = view.nodes().get(node).is_none_or(|it| !it.live)
+            || self.is_refused(node)
+            || me.is_some_and(|me| view.is_undialled_by(owner, me));
+        let peers = self.peers.read();
+        let lost = peers.get(node).filter(|peer| is_down && !peer.links.is_up());
+        let down_for = lost.and_then(|peer| peer.links.operations.iter().map(|link| link.down_for()).min());
+        down_for.unwrap_or_default().min(self.cores.pauses.resumed().map_or(Duration::MAX, |at| at.elapsed()))
+    }
+
     /// The members to which frames do not get through.
     pub(crate) fn proxied(&self) -> Vec<NodeId> {
         let peers = self.peers.read();
