@@ -41,3 +41,5 @@ mod rollback;
 mod testing;
 pub mod transactions;
 pub mod watermark;
+#[cfg(test)]
+mod write_order;
