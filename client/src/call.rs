@@ -1,5 +1,6 @@
 use crate::ClientError;
 use crate::copies::Fetch;
+use bytes::Bytes;
 use shoal_proto::wire::kv::v1::{Outcome, operation::Op, operation_result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -17,6 +18,15 @@ pub(crate) fn outcome(answer: &Answer) -> Option<Outcome> {
         Answer::Delete(answer) => answer.outcome,
         Answer::Expire(answer) => answer.outcome,
         Answer::Failure(_) => None,
+    }
+}
+
+pub(crate) fn key(op: &Op) -> &Bytes {
+    match op {
+        Op::Get(get) => &get.key,
+        Op::Set(set) => &set.key,
+        Op::Delete(delete) => &delete.key,
+        Op::Expire(expire) => &expire.key,
     }
 }
 

@@ -14,7 +14,7 @@
 //! What decides is pure (`router`, `retry`, `breaker`, `budget`, `clock`, `topology`, `load::refresh`): time and
 //! randomness are its arguments.
 
-use crate::call::{Answer, Job, outcome};
+use crate::call::{Answer, Job, key, outcome};
 use crate::cluster::Cluster;
 use crate::config::{CallOptions, ClientConfig, MAX_MESSAGE_BYTES, MAX_TIMEOUT, Routing};
 use crate::contact::Contact;
@@ -31,7 +31,6 @@ use crate::{
     Activity, ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, command, follow, seed,
     token,
 };
-use bytes::Bytes;
 use shoal_membership::ring;
 use shoal_proto::types::{Consistency, Key, Keyspace, Tag, UnixMillis, Value, WriterId};
 use shoal_proto::wire::admin::v1::{StatusRequest, admin_client::AdminClient};
@@ -466,11 +465,11 @@ impl fmt::Debug for Client {
 /// Gives a write a tag of this client if it has none and one can be made that is larger than what was `seen`, and tells
 /// how far it may be repeated.
 fn tagged(mut op: Op, cluster: &Cluster, seen: Option<Tag>) -> (Op, Kind) {
-    let (tag, level) = match &mut op {
+    let (tag, level, key) = match &mut op {
         Op::Get(_) => return (op, Kind::Read),
         Op::Expire(_) => return (op, Kind::Expire),
-        Op::Set(set) => (&mut set.tag, set.consistency),
-        Op::Delete(delete) => (&mut delete.tag, delete.consistency),
+        Op::Set(set) => (&mut set.tag, set.consistency, &set.key),
+        Op::Delete(delete) => (&mut delete.tag, delete.consistency, &delete.key),
     };
     let kind = if *tag == 0 && level == i32::from(kv::Consistency::Linearizable) {
         // Its tag lies above what the owners hold, which only they know.
@@ -479,20 +478,12 @@ fn tagged(mut op: Op, cluster: &Cluster, seen: Option<Tag>) -> (Op, Kind) {
         Kind::Tagged(TagOrigin::Caller)
     } else if let Some(next) = cluster.heard.next_tag().filter(|tag| Some(*tag) > seen) {
         *tag = next.to_bits();
+        cluster.write_order.begin(key, next);
         Kind::Tagged(TagOrigin::Client)
     } else {
         Kind::Untagged
     };
     (op, kind)
-}
-
-fn key(op: &Op) -> &Bytes {
-    match op {
-        Op::Get(get) => &get.key,
-        Op::Set(set) => &set.key,
-        Op::Delete(delete) => &delete.key,
-        Op::Expire(expire) => &expire.key,
-    }
 }
 
 /// The tags an answer names: later writes must not lose against them.

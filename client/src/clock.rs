@@ -3,6 +3,9 @@
 use shoal_proto::types::{Tag, UnixMicros, UnixMillis, WriterId};
 use std::time::Duration;
 
+/// By which share of its age a reading grows less certain.
+const DRIFT: u32 = 1_000;
+
 /// The cluster's hybrid clock as far as answers tell: the last reading plus the time since, and past every tag made or
 /// seen here. Nodes refuse tags that are far ahead of their own clocks, so a client's wall clock would not do.
 ///
@@ -13,6 +16,8 @@ pub(crate) struct ClusterClock {
     reading: Option<(UnixMicros, Duration)>,
     /// The largest tick made or seen.
     ticks: u64,
+    /// The least by which it was known to be behind at most, and when.
+    behind: Option<(Duration, Duration)>,
 }
 
 impl ClusterClock {
@@ -25,6 +30,15 @@ impl ClusterClock {
         if reading.0 > 0 && known != Some(told) {
             self.reading = Some((told, now));
         }
+        let behind = Duration::from_micros(most.0 - told.0);
+        if reading.0 > 0 && self.behind.is_none_or(|_| behind < self.uncertainty(now)) {
+            self.behind = Some((behind, now));
+        }
+    }
+
+    /// How far this clock may be behind that of the nodes.
+    pub(crate) fn uncertainty(&self, now: Duration) -> Duration {
+        self.behind.map_or(Duration::ZERO, |(behind, at)| behind + now.saturating_sub(at) / DRIFT)
     }
 
     /// An answer named this tag.

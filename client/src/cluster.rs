@@ -8,6 +8,7 @@ use crate::recent_writes::RecentWrites;
 use crate::router::{Experience, Router};
 use crate::stats::Counters;
 use crate::topology::{News, Topologies, Topology, TopologyNode};
+use crate::write_order::WriteOrder;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
@@ -26,6 +27,7 @@ pub(crate) struct Cluster {
     /// The addresses it was given.
     pub(crate) seeds: Vec<String>,
     pub(crate) recent_writes: RecentWrites,
+    pub(crate) write_order: WriteOrder,
     routes: ArcSwap<Routes>,
     uses_seeds: AtomicBool,
     turn: AtomicUsize,
@@ -131,6 +133,7 @@ impl Cluster {
         };
         Self {
             recent_writes: RecentWrites::default(),
+            write_order: WriteOrder::new(seed.derive("repeats").0),
             routes: ArcSwap::from_pointee(routes),
             uses_seeds: AtomicBool::new(false),
             turn: AtomicUsize::new(seed.derive("turn").0 as usize),

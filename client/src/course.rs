@@ -1,16 +1,16 @@
 //! One call's way through the cluster: attempts, one after another or side by side, until one is answered.
 
 use crate::attempt::{Attempt, Reply, first_answer};
-use crate::call::{Answer, Call, Job};
+use crate::call::{Answer, Call, Job, key, outcome};
 use crate::cluster::{Cluster, Routes};
 use crate::config::{ROUND_PAUSE, SEND_PATIENCE};
 use crate::copies::Fetch;
 use crate::node::{Node, Room};
 use crate::recent_writes::Written;
-use crate::retry::{self, ATTEMPTS, Kind, Verdict};
+use crate::retry::{self, ATTEMPTS, Kind, TagOrigin, Verdict};
 use crate::span::CallSpan;
 use crate::{ClientError, mutant};
-use shoal_membership::hooks::sometimes;
+use shoal_membership::{hooks::sometimes, write_order::Superseded};
 use shoal_proto::types::Tag;
 use shoal_proto::wire::kv::v1::{Consistency, operation::Op};
 use smallvec::SmallVec;
@@ -151,7 +151,41 @@ impl<'a> Course<'a> {
 
     /// Goes on until an attempt is answered, nothing more can be tried, or the time is up.
     pub(crate) async fn run(&mut self) -> Result<Answer, ClientError> {
-        self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet.take()))
+        let answer = self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet.take()))?;
+        match self.repeat_tag(&answer) {
+            Some(tag) => Box::pin(self.repeat(tag, answer)).await,
+            None => Ok(answer),
+        }
+    }
+
+    /// The tag under which a write is sent again, because it has lost to one that may be earlier.
+    fn repeat_tag(&self, answer: &Answer) -> Option<Tag> {
+        (self.kind == Kind::Tagged(TagOrigin::Client) && !mutant::active("client_loses_to_earlier_write"))
+            .then_some(())?;
+        let outcome = outcome(answer).filter(|outcome| outcome.superseded_by != 0)?;
+        let (tag, took) = (Tag::from_bits(outcome.tag)?, self.begun.elapsed());
+        let write = Superseded { tag, took, uncertainty: self.cluster.heard.uncertainty() };
+        self.cluster.write_order.repeat(key(&self.op), write, &outcome, matches!(self.op, Op::Delete(_)))
+    }
+
+    /// Sends a write again under `tag`, after its `first` answer.
+    async fn repeat(&mut self, tag: Tag, first: Answer) -> Result<Answer, ClientError> {
+        sometimes("client's write repeated above an earlier one");
+        self.cluster.heard.tag(tag);
+        let mut op = self.op.clone();
+        set_tag(&mut op, tag.to_bits());
+        // Hedges of the first attempt must not answer this one.
+        self.running.clear();
+        let now = Instant::now();
+        let time = (now, self.deadline.saturating_duration_since(now));
+        let mut again = Course::new(self.cluster, op, self.kind, self.slot, time, self.span);
+        let answer = again.attempt_all().await;
+        self.woken = again.woken;
+        let mut answer = answer.map_err(|error| retry::last(error, true))?;
+        if let (Answer::Delete(first), Answer::Delete(second)) = (first, &mut answer) {
+            second.existed |= first.existed;
+        }
+        Ok(answer)
     }
 
     /// How long it has run.

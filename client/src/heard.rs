@@ -61,6 +61,11 @@ impl Heard {
         self.clock.lock().read(self.machine.monotonic())
     }
 
+    /// How far the time in this client's tags may be behind.
+    pub(crate) fn uncertainty(&self) -> Duration {
+        self.clock.lock().uncertainty(self.machine.monotonic())
+    }
+
     /// A tag for a new write, if a node has told the time.
     pub(crate) fn next_tag(&self) -> Option<Tag> {
         self.clock.lock().tick(self.machine.monotonic(), self.writer)

@@ -82,6 +82,7 @@ mod token;
 mod topology;
 mod trace;
 mod waits;
+mod write_order;
 
 pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};

@@ -62,6 +62,8 @@ pub mod ring;
 mod secrets;
 pub mod view;
 mod wish;
+#[doc(hidden)]
+pub mod write_order;
 
 pub use budget::Budget;
 pub use clock::HybridClock;

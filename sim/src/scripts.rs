@@ -225,6 +225,11 @@ pub const SCRIPTS: &[Script] = &[
     script("writers-apart", &["one_phase_linearizable"])
         .on(|options| Options { linearizable: 100, ..calm(options) })
         .steps(|| vec![leap(0), unheard_by(&[1], write(0)), write(1), read(2)]),
+    script("quorum-writers-apart", &["lose_to_earlier_write"])
+        .steps(|| vec![leap(0), unheard_by(&[1], write(0)), write(1), read(2)]),
+    script("quorum-writers-apart-with-own-tags", &["client_loses_to_earlier_write"])
+        .on(|options| Options { access: Access::Routed, ..calm(options) })
+        .steps(|| vec![read(1), leap(0), write(0), write(1), read(2)]),
     script("session-at-one-that-lags", &["ignore_session"]).steps(|| {
         let read = at(Consistency::One, read(2));
         vec![write(0), by(0, unheard_by(&[2], write(0))), by(0, read)]

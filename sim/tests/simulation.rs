@@ -41,7 +41,7 @@ const MIXED_RUNS: u64 = 24;
 const SCRIPTED: &[(&str, &str)] = &[
     ("change of members given up", "newcomer-that-is-silent"),
     ("dead members cut off", "two-of-five-split-off"),
-    ("deletion repeated above a value", "deletion-by-a-slow-clock"),
+    ("write repeated above an earlier one", "deletion-by-a-slow-clock"),
     ("edit in place", "down-to-one-copy"),
     ("expiry hid older data", "expiry-that-one-missed"),
     ("flash read failed", "write-lost-on-flash"),

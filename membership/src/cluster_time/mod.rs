@@ -13,7 +13,10 @@ use crate::{Deadline, env::Clock};
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard};
 use shoal_proto::types::UnixMillis;
 use std::{
-    sync::{Arc, PoisonError},
+    sync::{
+        Arc, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::sync::SetOnce;
@@ -27,6 +30,7 @@ pub struct ClusterTime {
     trusted: SetOnce<()>,
     /// How far the wall clock was ahead of the cluster's time when that was last known, in microseconds.
     last_error_us: i64,
+    uncertainty_us: AtomicU64,
 }
 
 impl ClusterTime {
@@ -40,7 +44,13 @@ impl ClusterTime {
     /// the time must be by now.
     #[must_use]
     pub fn resumed(clock: Arc<dyn Clock>, last_error_us: i64) -> Self {
-        Self { clock, slew: ShardedLock::default(), trusted: SetOnce::new(), last_error_us }
+        Self {
+            clock,
+            slew: ShardedLock::default(),
+            trusted: SetOnce::new(),
+            last_error_us,
+            uncertainty_us: AtomicU64::new(0),
+        }
     }
 
     /// The cluster's time.
@@ -113,6 +123,19 @@ impl ClusterTime {
     #[must_use]
     pub fn wall_error_us(&self) -> Option<i64> {
         self.ahead_us().map(|ahead_us| self.wall_ahead_us().saturating_sub(ahead_us))
+    }
+
+    /// How far this clock may be from those of the members, by their last answers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncertainty(&self) -> Duration {
+        Duration::from_micros(self.uncertainty_us.load(Relaxed))
+    }
+
+    /// Notes a new [uncertainty](Self::uncertainty).
+    #[doc(hidden)]
+    pub fn set_uncertainty(&self, uncertainty: Duration) {
+        self.uncertainty_us.store(slew::micros(uncertainty).unsigned_abs(), Relaxed);
     }
 
     fn slew(&self) -> ShardedLockReadGuard<'_, Option<Slew>> {

@@ -95,7 +95,10 @@ use quorum::{Deliveries, EditedSlots, Floor, Samples};
 use shoal_membership::{Cluster, ClusterView};
 use shoal_peer::Resend;
 use shoal_proto::types::{Consistency, Databases, Key, UnixMicros, UnixMillis};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// The first name of [`BatchedReads`].
@@ -131,6 +134,8 @@ pub struct Coordinator {
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: ThreadCounter,
+    /// Counts the writes that were repeated above another, to give each its own tag.
+    repeated: AtomicU64,
     deliveries: Arc<Deliveries>,
     /// The same, as links take it.
     resend: Arc<dyn Resend>,
@@ -196,6 +201,7 @@ impl Coordinator {
             forwarded: forwarded::ForwardedEdits::new(),
             hot,
             queries: ThreadCounter::default(),
+            repeated: AtomicU64::new(0),
             resend: deliveries.clone(),
             deliveries,
             gate: cross_slot::Gate::new(leader.clone()),

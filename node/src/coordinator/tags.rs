@@ -105,18 +105,3 @@ pub(super) fn needs_another_tag(
     };
     options.clients_tag().is_none() && overtaken
 }
-
-/// Whether a deletion under a tag of this node's own has lost to a plain write. That may have been acknowledged before the deletion
-/// began, through a node whose clock is ahead. A second tombstone outranks every such write that the first has met.
-///
-/// An edit does not count: it may be a lock that was taken once the first tombstone stood. At LINEARIZABLE the write is concurrent.
-pub(super) fn is_outranked_by_value(
-    result: &Result<WriteOutcome, CoordinatorError>,
-    level: Consistency,
-    options: &RequestOptions,
-) -> bool {
-    let winner = result.as_ref().ok().and_then(|outcome| outcome.superseded_by);
-    options.clients_tag().is_none()
-        && !level.is_linearizable()
-        && winner.is_some_and(|version| !version.dead && version.ballot().is_none())
-}

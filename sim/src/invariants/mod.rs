@@ -28,6 +28,7 @@ pub mod settled;
 pub(crate) mod testing;
 pub mod transfers;
 mod violation;
+pub(crate) mod write_order;
 
 pub use violation::Violation;
 

@@ -39,6 +39,7 @@ pub(super) fn registers(run: &Run) -> Vec<Violation> {
             violations.extend(invariants::copies::check(&evidence));
         }
         violations.extend(without_floors(invariants::check_all(&evidence)));
+        violations.extend(invariants::write_order::check(&evidence.history));
         if evidence.evicts {
             violations.extend(beside_evictions(run, evidence));
         }

@@ -6,7 +6,7 @@ use crate::{
     replica::{ReplicaError, ReplicaResult},
 };
 use shoal_membership::hooks::always;
-use shoal_proto::types::{Refusal, ReplicaAnswer, Version, WriteAnswer};
+use shoal_proto::types::{Refusal, ReplicaAnswer, Tag, Version, WriteAnswer};
 
 /// What became of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -24,6 +24,15 @@ pub(in crate::coordinator) struct WriteOutcome {
 /// So many of these owners must take a write, in each set. There are two while a vnode moves, and an owner may be in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Quorums([(Places, u8); 2]);
+
+/// The writes that a write must replace, if they were acknowledged before it began.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    /// Those that a quorum has stored.
+    AfterQuorums,
+    /// Those at ONE, too.
+    AfterAny,
+}
 
 /// What the driver has to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,6 +86,10 @@ pub(super) struct Write {
     /// The leader, if it edits the key alone. Its next edit has to build on this write, and only it knows what the write replaces.
     pub(super) leader: Places,
     is_concluded: bool,
+    /// The owners that hold a write with a larger tag instead.
+    outranked: Places,
+    /// The largest of those tags that may belong to an earlier write.
+    winner: Option<(Tag, Order)>,
 }
 
 impl WriteOutcome {
@@ -124,6 +137,11 @@ impl Quorums {
         self.0.iter().all(|(set, required)| (set & by).count_ones() >= u32::from(*required))
     }
 
+    /// Whether every majority of each set has one of `places`.
+    fn meet_every_majority(self, places: Places) -> bool {
+        self.0.iter().all(|(set, _)| 2 * (set & places).count_ones() >= set.count_ones())
+    }
+
     /// How many of `places` there are in the set that has the fewest.
     fn fewest(self, places: Places) -> u8 {
         let sets = self.0.iter().filter(|(set, _)| *set != 0);
@@ -152,6 +170,8 @@ impl Write {
             seeks_value: false,
             leader: 0,
             is_concluded: false,
+            outranked: 0,
+            winner: None,
         }
     }
 
@@ -165,7 +185,7 @@ impl Write {
             if lingers(self.unheard & self.leader != 0) {
                 return Step::Linger(self.leader);
             }
-            let is_open = self.seeks_value && !self.outcome.was_live;
+            let is_open = (self.seeks_value && !self.outcome.was_live) || self.may_prove_race();
             return if lingers(is_open) { Step::Linger(self.unheard) } else { Step::Stored };
         }
         if self.quorums.are_met(!self.failed) {
@@ -209,6 +229,37 @@ impl Write {
         always("a write counts only its targets", || owner & self.quorums.targets() != 0);
         self.stored |= owner;
         self.is_stored = self.is_stored || self.quorums.are_met(self.stored);
+    }
+
+    /// Notes that the owner at `place` holds a write with a larger tag. That may be an `earlier` one.
+    pub(super) fn meet(&mut self, place: usize, earlier: Option<Tag>, order: Order) {
+        self.outranked |= 1 << place;
+        self.winner = self.winner.map(|(tag, _)| tag).max(earlier).map(|tag| (tag, order));
+    }
+
+    /// The tag that a repeat has to pass, unless the answers prove that no quorum had that write before this one began.
+    #[inline]
+    pub(super) fn earlier_winner(&self) -> Option<Tag> {
+        let (tag, order) = self.winner?;
+        (order == Order::AfterAny || !self.quorums.meet_every_majority(self.stored & !self.outranked))
+            .then_some(tag)
+    }
+
+    /// Whether the owners that have not answered can still spare it a repeat.
+    #[inline]
+    fn may_prove_race(&self) -> bool {
+        matches!(self.winner, Some((_, Order::AfterQuorums)))
+            && self.earlier_winner().is_some()
+            && self.quorums.meet_every_majority((self.stored | self.unheard) & !self.outranked)
+    }
+
+    /// What became of it. It is not superseded if it has won a race on as many owners as its level needs.
+    #[inline]
+    pub(super) fn verdict(&self) -> WriteOutcome {
+        let has_won = self.winner.is_some()
+            && self.earlier_winner().is_none()
+            && self.quorums.are_met(self.stored & !self.outranked);
+        WriteOutcome { superseded_by: self.outcome.superseded_by.filter(|_| !has_won), ..self.outcome }
     }
 
     /// Counts any outcome. `may_start` says that there is time to ask a new owner again.
@@ -279,7 +330,6 @@ impl Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_proto::types::Tag;
 
     const STORED: ReplicaResult =
         Ok(ReplicaAnswer::Write(WriteAnswer { superseded_by: None, was_live: false }));
@@ -326,6 +376,35 @@ mod tests {
         assert_eq!(steps(Write::new(Quorums::new(2, 3), true), [FULL; 2])[1], full(true));
         let sealed = || Ok(ReplicaAnswer::Refused(Refusal::Sealed { through: Tag::FIRST }));
         assert_eq!(steps(quorum(), [sealed(), sealed()])[1], Step::Failed(Failure::TooLate { maybe: true }));
+    }
+
+    #[test]
+    fn a_write_is_repeated_unless_its_owners_prove_a_race() {
+        // The first owner holds the winner. So does the last one, if it `is_on_quorum`.
+        let end = |order, is_on_quorum| {
+            let mut write = quorum();
+            let steps = [true, false, is_on_quorum].into_iter().enumerate().map(|(place, has_winner)| {
+                if has_winner {
+                    write.meet(place, Some(Tag::FIRST), order);
+                }
+                write.hear(place, STORED, true);
+                write.next()
+            });
+            (Vec::from_iter(steps).swap_remove(1), write.earlier_winner().is_some())
+        };
+        assert_eq!(end(Order::AfterQuorums, false), (Step::Linger(0b100), false));
+        assert_eq!(end(Order::AfterQuorums, true), (Step::Linger(0b100), true));
+        assert_eq!(end(Order::AfterAny, false), (Step::Stored, true));
+    }
+
+    #[test]
+    fn a_write_that_loses_to_a_later_one_neither_waits_nor_is_repeated() {
+        let mut write = quorum();
+        write.meet(0, None, Order::AfterQuorums);
+        assert_eq!(
+            (steps(write.clone(), [STORED; 2])[1].clone(), write.earlier_winner()),
+            (Step::Stored, None)
+        );
     }
 
     #[test]

@@ -29,3 +29,4 @@ mod stampede;
 mod storefront;
 mod thin_links;
 mod touch;
+mod write_order;

@@ -1,8 +1,5 @@
 //! The reads and writes that make up each kind of request.
 //!
-//! A deletion that an owner reports as superseded by a plain write is sent once more, under a larger tag, unless the tag is a
-//! client's or the level LINEARIZABLE.
-//!
 //! A change of expiry reads versions first. If they agree, it travels as a touch, without the value. It takes the value along if
 //! an owner is out of reach, the vnode moves, or the node has flash or other regions.
 //!
@@ -10,14 +7,6 @@
 //! the new tag is above every write acknowledged at QUORUM or above before. Both phases use one fence. If it is stale before the
 //! value was sent, the first phase runs again; afterwards the write keeps its tag. A client's own tag is refused
 //! (`TAG_UNUSABLE`).
-//!
-//! A write can lose to one that was acknowledged before it began, if the clock of that coordinator is ahead. Timestamps of
-//! microseconds make this rare. A second tombstone ends it for deletions, at worst for one more miss.
-//!
-//! **Rejected:** repeating every superseded write. A value could return after another client has read and deleted it. Repeating a
-//! deletion that lost to an edit, which could free a lock that was taken meanwhile.
-//!
-//! **Cost:** a `DEL` that races a `SET` of its key may take two round trips.
 
 use super::{Driver, Found, Name, Payload, Request, Stage, Written, writes::Writing};
 use crate::{
@@ -26,14 +15,13 @@ use crate::{
         expire::{Decision, Expire},
         floor, levels,
         quorum::{read::Mode, write::WriteOutcome},
-        tags::{expires_at, is_outranked_by_value, needs_another_tag},
+        tags::{expires_at, needs_another_tag},
     },
     metrics::Operation,
     mutant,
     replica::item,
 };
 use shoal_commands::program::Call;
-use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::{Change, Touch};
 use shoal_proto::types::{Consistency, Entry, Key, KeyEvent, Program, Tag, Value, WriteAnswer};
 use std::sync::Arc;
@@ -66,9 +54,9 @@ pub(super) struct History {
     read_level: Option<Consistency>,
     /// A deletion that names no level may fall back to ONE, and has.
     may_degrade: bool,
-    is_degraded: bool,
-    /// A deletion is under its second tag.
-    is_repeated: bool,
+    pub(super) is_degraded: bool,
+    /// A value or a tombstone is under its second tag.
+    pub(super) is_repeated: bool,
     /// Some attempt at a deletion has found a value. A later one finds only its tombstone there.
     was_live: bool,
     /// The write leaves the expiry as it was, which is no event.
@@ -364,7 +352,9 @@ impl Driver<'_, '_> {
             }
             _ => Entry::tombstone(tag),
         };
-        self.write(Writing::new(key, Change::Entry(entry), self.request.history.is_repeated));
+        let mut writing = Writing::new(key, Change::Entry(entry), self.request.history.is_repeated);
+        writing.tagged_at = self.batch.now;
+        self.write(writing);
     }
 
     /// Changes the expiry of what its read has `found`.
@@ -444,21 +434,10 @@ impl Driver<'_, '_> {
     pub(super) fn after_write(&mut self, mut writing: Box<Writing>, result: Result<(), CoordinatorError>) {
         let (coordinator, level) = (self.batch.coordinator, self.write_level());
         coordinator.hot.invalidate(&writing.key);
-        let (result, options) = (result.map(|()| writing.attempt.outcome), &self.request.options);
+        let (result, options) = (result.map(|()| writing.attempt.verdict()), &self.request.options);
         let history = &mut self.request.history;
         match (&self.request.job, &result) {
             (Job::Set(..) | Job::Delete, Err(_)) if needs_another_tag(&result, level, options) => {
-                return self.find_tag();
-            }
-            // A later write of its connection may be under way, if it has waited only for its leader.
-            (Job::Delete, Ok(_))
-                if !history.is_repeated
-                    && (writing.attempt.leader == 0 || level != Consistency::One)
-                    && !history.is_degraded
-                    && is_outranked_by_value(&result, level, options) =>
-            {
-                sometimes("deletion repeated above a value");
-                history.is_repeated = true;
                 return self.find_tag();
             }
             // A deletion that only one owner knows of may be outlived by the value, so it is flagged.

@@ -6,7 +6,7 @@
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
 //! copies, `hedges` chooses whom a read asks and when, `homes` waits for the home before a miss,
 //! `misses` confirms a miss while owners change, `order` keeps the requests on one key in order,
-//! `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
+//! `repeats` repeats a write that has lost to an earlier one, `edits` takes an edit at ONE to its leader, and `replies` hands out the results.
 //! For operators, `delays` notes whom slow requests have waited for, and `trace` each step of one request.
 //!
 //! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
@@ -22,6 +22,7 @@ mod jobs;
 mod misses;
 mod order;
 mod reads;
+mod repeats;
 mod replies;
 mod trace;
 mod unheard;

@@ -20,7 +20,7 @@ use shoal_peer::{
     Resent,
     batch::{Action, Answer, Change, Op, fence},
 };
-use shoal_proto::types::{Cause, Consistency, Key, Refusal, ReplicaAnswer};
+use shoal_proto::types::{Cause, Consistency, Key, Refusal, ReplicaAnswer, UnixMicros, WriteAnswer};
 use std::time::Duration;
 
 /// After how long a write is sent again to new owners that take none yet.
@@ -34,6 +34,8 @@ pub(super) struct Writing {
     pub(super) attempt: Write,
     /// Owners may have met it.
     pub(super) is_sent: bool,
+    /// When it got its tag, if it is a new value or tombstone.
+    pub(super) tagged_at: UnixMicros,
     lingers: bool,
     /// The read that it is the repair of, and its result.
     repairs: Option<Box<(Read, Found)>>,
@@ -43,12 +45,25 @@ impl Writing {
     #[inline]
     pub(super) fn new(key: Key, change: Change, is_sent: bool) -> Box<Self> {
         let attempt = Write::new(Quorums::new(0, 0), is_sent);
-        Box::new(Self { key, change, attempt, is_sent, lingers: false, repairs: None })
+        Box::new(Self {
+            key,
+            change,
+            attempt,
+            is_sent,
+            tagged_at: UnixMicros(0),
+            lingers: false,
+            repairs: None,
+        })
     }
 
     pub(super) fn of_repair(key: Key, change: Change, quorums: Quorums, read: (Read, Found)) -> Box<Self> {
-        let (attempt, repairs) = (Write::new(quorums, true), Some(Box::new(read)));
-        Box::new(Self { key, change, attempt, is_sent: true, lingers: false, repairs })
+        let mut repair = Self::new(key, change, true);
+        (repair.attempt, repair.repairs) = (Write::new(quorums, true), Some(Box::new(read)));
+        repair
+    }
+
+    pub(super) fn is_repair(&self) -> bool {
+        self.repairs.is_some()
     }
 }
 
@@ -134,7 +149,7 @@ impl Driver<'_, '_> {
             Step::Linger(unheard) => unheard,
             _ => Places::MAX,
         };
-        let (is_repair, mut is_stale) = (writing.repairs.is_some(), false);
+        let (is_repair, mut is_stale) = (writing.is_repair(), false);
         for place in each_place(places) {
             let (owner, asked, is_awaited) =
                 (holders[place], self.asked(place, false), awaited & 1 << place != 0);
@@ -148,7 +163,7 @@ impl Driver<'_, '_> {
                     stored => {
                         let outcome = Ok(stored.map_or_else(ReplicaAnswer::Refused, ReplicaAnswer::Write));
                         coordinator.replicas.observe(&outcome);
-                        is_stale |= self.hear_write(&mut writing.attempt, place, outcome);
+                        is_stale |= self.hear_write(writing, place, outcome);
                         continue;
                     }
                 }
@@ -172,7 +187,7 @@ impl Driver<'_, '_> {
                 (Address { view, vnode, owner, key }, if is_repair { Cause::Repair } else { Cause::User });
             let mut told = coordinator.deliveries.send(to, change.clone(), cause, self.deadline());
             match told.try_recv() {
-                Ok(outcome) => is_stale |= self.hear_write(&mut writing.attempt, place, outcome),
+                Ok(outcome) => is_stale |= self.hear_write(writing, place, outcome),
                 Err(_) if is_awaited => self.await_delivery(asked, told),
                 Err(_) => {}
             }
@@ -196,6 +211,9 @@ impl Driver<'_, '_> {
     ) {
         let is_awaited = self.awaits(asked);
         match answer {
+            Ok(Answer::Written(answer @ WriteAnswer { superseded_by: Some(_), .. })) => {
+                self.on_write_outcome(asked, Ok(ReplicaAnswer::Write(answer)));
+            }
             Ok(Answer::Written(answer)) => {
                 self.trace(asked.place, Traced::Stored(&answer));
                 self.request.note_written(&answer);
@@ -221,7 +239,7 @@ impl Driver<'_, '_> {
     fn on_write_outcome(&mut self, asked: Asked, outcome: ReplicaResult) {
         self.trace(asked.place, Traced::Heard(&outcome));
         if let Some(mut writing) = self.awaits(asked).then(|| self.take_writing()).flatten() {
-            let is_stale = self.hear_write(&mut writing.attempt, asked.place.into(), outcome);
+            let is_stale = self.hear_write(&mut writing, asked.place.into(), outcome);
             self.request.stage = Stage::Writing(writing);
             self.proceed_write(is_stale);
         } else if let Ok(ReplicaAnswer::Write(answer)) = outcome {
@@ -231,11 +249,14 @@ impl Driver<'_, '_> {
 
     /// Counts an outcome. Returns whether the attempt has turned out stale.
     #[inline]
-    fn hear_write(&mut self, attempt: &mut Write, place: usize, outcome: ReplicaResult) -> bool {
+    fn hear_write(&mut self, writing: &mut Writing, place: usize, outcome: ReplicaResult) -> bool {
         self.trace(place, Traced::Heard(&outcome));
         let mut may_start = false;
         match &outcome {
-            Ok(ReplicaAnswer::Write(answer)) => self.request.note_written(answer),
+            Ok(ReplicaAnswer::Write(answer)) => {
+                self.request.note_written(answer);
+                answer.superseded_by.iter().for_each(|winner| self.meet_winner(writing, place, winner));
+            }
             Ok(ReplicaAnswer::Refused(Refusal::StaleStamp { .. })) if self.is_outdated() => return true,
             Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => {
                 self.batch.coordinator.metrics.sealed_writes.inc(self.write_level());
@@ -245,7 +266,7 @@ impl Driver<'_, '_> {
             }
             _ => {}
         }
-        attempt.hear(place, outcome, may_start);
+        writing.attempt.hear(place, outcome, may_start);
         false
     }
 
@@ -349,6 +370,7 @@ impl Driver<'_, '_> {
             return self.after_repair(*read, Some(failure.map_or(Ok(()), Err)));
         }
         let error = match failure {
+            None if let Some(repeat) = self.repeat_of(&writing) => return self.write(repeat),
             None => return self.after_owners_stored(writing),
             Some(Failure::ValueGone) if matches!(writing.change, Change::Touch(_)) => {
                 return self.end(Stage::Found(Found::default()));

@@ -1,0 +1,92 @@
+//! Pure: decides whether a write with a tag of this client is repeated, by the [rule](shoal_membership::write_order) of coordinators.
+
+use shoal_membership::write_order::{Superseded, just_above};
+use shoal_proto::types::Tag;
+use shoal_proto::wire::kv::v1::{self as kv, Outcome};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Keys that share an entry displace each other.
+const ENTRIES: usize = 4_096;
+/// The part of an entry that has the hash of the key. The rest has the end of the tag's ticks.
+const KEY_BITS: u64 = u64::MAX << 32;
+
+/// The last write of each key that this client has begun. An earlier one that is still under way must not pass it.
+pub(crate) struct WriteOrder {
+    last: Box<[AtomicU64]>,
+    repeats: AtomicU64,
+}
+
+impl WriteOrder {
+    /// `seed` sets its repeats apart from those of other clients.
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { last: (0..ENTRIES).map(|_| AtomicU64::new(0)).collect(), repeats: AtomicU64::new(seed) }
+    }
+
+    /// Notes that a write of `key` begins.
+    pub(crate) fn begin(&self, key: &[u8], tag: Tag) {
+        let (entry, mark) = self.entry(key, tag);
+        entry.store(mark, Relaxed);
+    }
+
+    /// The tag under which a `write` of `key` is sent again after this `outcome`, if it is.
+    pub(crate) fn repeat(
+        &self,
+        key: &[u8],
+        write: Superseded,
+        outcome: &Outcome,
+        deletes: bool,
+    ) -> Option<Tag> {
+        let winner = Tag::from_bits(outcome.superseded_by).filter(|winner| *winner > write.tag)?;
+        let level = kv::Consistency::level(outcome.reached).ok()??;
+        let is_ordered = (deletes && !outcome.degraded) || level.is_quorum(outcome.asked as usize);
+        let (entry, mark) = self.entry(key, write.tag);
+        let last = entry.load(Relaxed);
+        let is_followed = last != mark && last & KEY_BITS == mark & KEY_BITS;
+        (is_ordered && !is_followed && write.may_follow(winner))
+            .then(|| just_above(winner, self.repeats.fetch_add(1, Relaxed)))?
+    }
+
+    fn entry(&self, key: &[u8], tag: Tag) -> (&AtomicU64, u64) {
+        let hash = xxh3_64(key);
+        (&self.last[hash as usize % ENTRIES], hash & KEY_BITS | tag.ticks() & !KEY_BITS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::WriterId;
+    use std::time::Duration;
+
+    fn tag(ticks: u64) -> Tag {
+        Tag::from_ticks(ticks, WriterId::client(1)).unwrap()
+    }
+
+    fn is_repeated(order: &WriteOrder, level: kv::Consistency, winner: u64, deletes: bool) -> bool {
+        let superseded_by = tag(winner).to_bits();
+        let outcome = Outcome { reached: level.into(), asked: 3, superseded_by, ..Outcome::default() };
+        let write = Superseded { tag: tag(5), took: Duration::ZERO, uncertainty: Duration::ZERO };
+        order.repeat(b"k", write, &outcome, deletes).is_some()
+    }
+
+    #[test]
+    fn deletions_and_writes_at_quorum_are_repeated_above_another_write() {
+        let order = WriteOrder::new(0);
+        order.begin(b"k", tag(5));
+        assert!(is_repeated(&order, kv::Consistency::Quorum, 9, false));
+        assert!(is_repeated(&order, kv::Consistency::One, 9, true));
+        assert!(!is_repeated(&order, kv::Consistency::One, 9, false));
+        assert!(!is_repeated(&order, kv::Consistency::Quorum, 5, false), "an edit has built on it");
+    }
+
+    #[test]
+    fn a_write_never_passes_a_later_one_of_its_own_client() {
+        let order = WriteOrder::new(0);
+        order.begin(b"k", tag(5));
+        order.begin(b"other", tag(6));
+        assert!(is_repeated(&order, kv::Consistency::Quorum, 9, false));
+        order.begin(b"k", tag(7));
+        assert!(!is_repeated(&order, kv::Consistency::Quorum, 9, false));
+    }
+}

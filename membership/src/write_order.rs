@@ -1,0 +1,82 @@
+//! Pure: keeps writes at QUORUM in their order when clocks disagree. Coordinators and the Rust client follow one rule.
+//!
+//! A write that was acknowledged earlier stands on an owner of every quorum. So a later write with a smaller tag learns of it, and is
+//! sent once more, with a tag just above. It then passes nothing that outranks that winner.
+//!
+//! A winner may also have begun later, and have overtaken a slow write. Owners answer alike in both cases, and only time tells them
+//! apart: such a winner has a tag from the time in which the slow write was under way.
+//!
+//! **Rejected:** a repeat with a tag of the present. A slow write would pass all that began during its round trip. Failing a slow write
+//! that was overtaken. Every stall would then fail writes of popular keys.
+//!
+//! **Cost:** a write that loses a close race on most owners takes a second round trip.
+
+use shoal_proto::types::{Tag, UnixMillis, WriterId};
+use std::time::Duration;
+
+/// Any two clocks may disagree by so much, whatever was measured.
+pub const ORDINARY_SKEW: Duration = Duration::from_millis(5);
+
+/// A write for which an owner has reported a winner.
+#[derive(Debug, Clone, Copy)]
+pub struct Superseded {
+    /// Its own tag.
+    pub tag: Tag,
+    /// The time since it got that tag.
+    pub took: Duration,
+    /// How far the clock that made the tag may be off, as far as that was measured.
+    pub uncertainty: Duration,
+}
+
+impl Superseded {
+    /// Whether the write with the tag `winner` may have been acknowledged before this one began.
+    #[must_use]
+    pub fn may_follow(&self, winner: Tag) -> bool {
+        let ticks = winner.ticks().saturating_sub(self.tag.ticks());
+        let ahead = Duration::from_micros(ticks.saturating_mul(1_000) / Tag::first_tick(UnixMillis(1)));
+        let skew = ORDINARY_SKEW + self.uncertainty;
+        // A tag from the future proves that the clocks disagree.
+        self.took <= skew || ahead <= skew || ahead > self.took + skew
+    }
+}
+
+/// The tag of a repeat. `spread` must differ between the repeats of a writer, because several may meet one `winner`.
+///
+/// Members give their own ids to first attempts, so it takes one of clients. `None` at the end of time.
+#[must_use]
+pub fn just_above(winner: Tag, spread: u64) -> Option<Tag> {
+    let at = |ticks| Tag::from_ticks(ticks, WriterId::client(spread));
+    at(winner.ticks()).filter(|tag| *tag > winner).or_else(|| at(winner.ticks() + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn at_ms(ms: u64) -> Tag {
+        Tag::from_ticks(Tag::first_tick(UnixMillis(1_000 + ms)), WriterId::member(1).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn only_a_winner_from_the_time_of_a_slow_write_counts_as_later() {
+        let ms = Duration::from_millis;
+        let follows = |took, uncertainty| {
+            let write = Superseded { tag: at_ms(0), took: ms(took), uncertainty: ms(uncertainty) };
+            [1, 6, 40, 105, 106, 400].map(|ahead| write.may_follow(at_ms(ahead)))
+        };
+        assert_eq!(follows(2, 0), [true; 6]);
+        assert_eq!(follows(100, 0), [true, false, false, false, true, true]);
+        assert_eq!(follows(100, 50), [true, true, true, false, false, true]);
+    }
+
+    proptest! {
+        #[test]
+        fn a_repeat_passes_its_winner_by_at_most_one_tick(bits in 1u64..1 << 62, spread: u64) {
+            let winner = Tag::from_bits(bits).unwrap();
+            let repeat = just_above(winner, spread).unwrap();
+            prop_assert!(repeat > winner && repeat.ticks() <= winner.ticks() + 1);
+            prop_assert_ne!(just_above(winner, spread.wrapping_add(1)), Some(repeat));
+        }
+    }
+}
