@@ -2,7 +2,7 @@
 //!
 //! This comes after all hedges, so a key with another copy never waits here.
 
-use super::{Driver, Stage};
+use super::{Driver, Job, Stage};
 use crate::{
     coordinator::{
         finality::{Delay, patience},
@@ -75,8 +75,37 @@ impl Driver<'_, '_> {
             self.wake_after(DIAL_PAUSE);
             return false;
         }
+        if self.may_ask_leader(unlinked) {
+            self.read_through_leader();
+            return false;
+        }
         self.give_up(sought);
         true
+    }
+
+    /// Whether it reads at QUORUM, and one of the `unlinked` owners seems to run. Then only this node's link may be broken.
+    fn may_ask_leader(&self, unlinked: Places) -> bool {
+        let (view, peers) = (self.view(), &self.batch.coordinator.replicas.peers);
+        let mut nodes =
+            each_place(unlinked).map(|it| &view.member(view.owners(self.request.vnode)[it]).node_id);
+        matches!(&self.request.stage, Stage::Reading(read) if read.terms.is_majority)
+            && matches!(self.request.job, Job::Get(_) | Job::Exists | Job::Query(_))
+            && !self.request.history.has_asked_leader
+            && nodes.any(|node| view.nodes().get(node).is_some_and(|it| it.live) && !peers.is_refused(node))
+    }
+
+    /// Reads through the leader, whose round hears all owners that it reaches. Half of the time is kept for a read without it.
+    #[cold]
+    fn read_through_leader(&mut self) {
+        let (coordinator, key, found) = (self.batch.coordinator, self.owned_key(), self.found());
+        let deadline = self.deadline() - self.left() / 2;
+        self.request.history.has_asked_leader = true;
+        self.enter(Stage::Busy);
+        let decided = async move { coordinator.read_decided(&key, deadline).await };
+        self.on_output(decided, move |driver, decided| match decided {
+            Ok(entry) => driver.after_owners(found.holding(entry)),
+            Err(_) => driver.try_again(None),
+        });
     }
 
     /// How much longer it waits for the owner at `place`.
