@@ -46,7 +46,7 @@ impl Coordinator {
 
     fn lacks_quorum_for(&self, key: &[u8]) -> Duration {
         let view = self.cluster.view();
-        let quorum = |vnode| Consistency::Quorum.required(view.owners(vnode).len());
-        view.vnode_of(key).map_or(Duration::ZERO, |vnode| self.outage(&view, vnode, quorum(vnode)))
+        let owners = view.vnode_of(key).map(|vnode| view.owners(vnode)).unwrap_or_default();
+        self.replicas.peers.outage(&view, owners.iter().copied(), Consistency::Quorum.required(owners.len()))
     }
 }

@@ -54,7 +54,8 @@ impl<'a> LateOwners<'a> {
     /// holds up only the requests of its beginning.
     pub(super) fn stalled_for(self, owners: impl Iterator<Item = u16>, now: Instant) -> Duration {
         let overdue = |owner| self.link(owner).map_or(Duration::ZERO, |link| link.overdue(now));
-        owners.map(overdue).min().unwrap_or_default()
+        let stalled = owners.map(overdue).min().unwrap_or_default();
+        self.links.map_or(stalled, |links| links.witnessed(stalled))
     }
 
     /// How long an answer of `owner` may take before it is late; `None` if it never is.

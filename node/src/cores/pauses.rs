@@ -13,6 +13,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
+    time::Duration,
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -65,6 +66,11 @@ impl Pauses {
     pub(crate) fn resumed(&self) -> Option<Instant> {
         self.look();
         self.recent.lock().front().map(|(_, resumed)| *resumed)
+    }
+
+    /// For how long the node has run since its last pause; without end if it has had none.
+    pub(crate) fn running_for(&self) -> Duration {
+        self.resumed().map_or(Duration::MAX, |at| at.elapsed())
     }
 
     /// How long ago each of the last pauses began and ended.

@@ -5,7 +5,7 @@ use crate::{
     limits, mutant,
     replica::Replicas,
     request::{CoordinatorError, RequestOptions},
-    ring::{self, EditError, RingEditor},
+    ring::{self, EditError, RingEditor, RingLedger},
 };
 use futures::future::join_all;
 use shoal_membership::{Cluster, ClusterView, ring::change};
@@ -110,10 +110,20 @@ impl Agreement {
             // This change comes last as well, so that the election settles it.
             Some(record.with_settings(changed(&self.waiting.apply(alone.clone())).unwrap_or(alone)))
         };
-        let record = self.edit(change, deadline).await?;
+        let record = self.edit(change, self.shortened(deadline)).await?;
         // Others may have taken the last room meanwhile.
         changed(record.settings())?;
         Ok(record)
+    }
+
+    /// Takes the time for which no majority has been there off the `deadline` of an election. One attempt remains.
+    fn shortened(&self, deadline: Instant) -> Instant {
+        let (view, now) = (self.cluster.view(), Instant::now());
+        let Some(record) = view.record() else { return deadline };
+        let voters = RingLedger::voter_ids(record);
+        let members = voters.iter().filter_map(|voter| record.index_of(voter));
+        let outage = self.replicas.peers.outage(&view, members, voters.len() / 2 + 1);
+        deadline.min(now + PAUSE.max(deadline.saturating_duration_since(now).saturating_sub(outage)))
     }
 
     /// [`Self::adopted`] after an edit of the `known` record, which may have had nothing to change.

@@ -223,10 +223,13 @@ impl Replicas {
         answers
     }
 
-    /// Whether the member at `owner` lives. Right after a start gossip believes nobody, so a new stream counts too.
+    /// Whether the member at `owner` lives. Right after a start or a pause gossip believes nobody, so a stream counts too.
     pub(crate) fn lives(&self, view: &ClusterView, owner: u16) -> bool {
         let member = view.member(owner);
-        member.live || self.peers.ahead_of_gossip(view).contains(&member.node_id)
+        let has_resumed = || self.peers.cores.pauses.running_for() < crate::limits::DOWN_AFTER;
+        member.live
+            || (has_resumed() && self.peers.is_up(&member.node_id))
+            || self.peers.ahead_of_gossip(view).contains(&member.node_id)
     }
 
     /// Whether an operation for the member at `owner` would be sent at all.

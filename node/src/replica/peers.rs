@@ -92,7 +92,7 @@ impl Peers {
         };
         Self {
             peers: RwLock::default(),
-            by_owner: ArcSwap::new(Links::new(cluster.view(), &BTreeMap::new())),
+            by_owner: ArcSwap::new(Links::new(cluster.view(), &BTreeMap::new(), Arc::default())),
             gateways: RwLock::default(),
             transfers: Transfers::default(),
             replicas: OnceLock::new(),
@@ -306,7 +306,7 @@ impl Peers {
                 Peer { links, _closed: closed.drop_guard() }
             });
         }
-        self.by_owner.store(Links::new(view.clone(), &peers));
+        self.by_owner.store(Links::new(view.clone(), &peers, self.cores.pauses.clone()));
     }
 
     fn open(&self, node: &NodeId, kind: LinkKind, closed: CancellationToken) -> Arc<Link> {

@@ -25,7 +25,8 @@ impl Coordinator {
     ) -> Option<Duration> {
         let &CoordinatorError::Unavailable { required, maybe, .. } = error else { return None };
         let view = self.cluster.view();
-        let waited = elapsed.max(self.outage(&view, vnode, required));
+        let waited =
+            elapsed.max(self.replicas.peers.outage(&view, view.owners(vnode).iter().copied(), required));
         self.call_owners(vnode);
         let pause = pause(paused, waited, timeout, are_heard(&view, vnode, required))?;
         // What owners may have been sent already is more than the request needs.
@@ -34,19 +35,6 @@ impl Coordinator {
         }
         sometimes("owners looked for again");
         Some(pause)
-    }
-
-    /// For how long so many owners of `vnode` have been down that fewer than `required` are left.
-    pub(in crate::coordinator) fn outage(
-        &self,
-        view: &ClusterView,
-        vnode: Vnode,
-        required: usize,
-    ) -> Duration {
-        let mut times =
-            Vec::from_iter(view.owners(vnode).iter().map(|it| self.replicas.peers.down_for(view, *it)));
-        times.sort_unstable();
-        required.checked_sub(1).and_then(|last| times.get(last).copied()).unwrap_or_default()
     }
 
     /// Dials the owners that cannot be asked.

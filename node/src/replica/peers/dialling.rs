@@ -71,7 +71,7 @@ impl Peers {
     pub(crate) async fn finds_absent(&self, member: &NodeId) -> bool {
         // After its own start or pause, this node is the one that was away.
         let has_returned = self.link_for(member, 0).is_unproven(FIRST_CALLS)
-            || self.cores.pauses.resumed().is_some_and(|at| at.elapsed() < limits::DOWN_AFTER);
+            || self.cores.pauses.running_for() < limits::DOWN_AFTER;
         if has_returned {
             return self.is_refused(member);
         }
@@ -96,10 +96,22 @@ impl Peers {
         error.is_some_and(|error| error.to_lowercase().contains("connection refused"))
     }
 
+    /// For how long so many of these `members` have been down that fewer than `required` are left.
+    pub(crate) fn outage(
+        &self,
+        view: &ClusterView,
+        members: impl Iterator<Item = u16>,
+        required: usize,
+    ) -> Duration {
+        let mut times = Vec::from_iter(members.map(|member| self.down_for(view, member)));
+        times.sort_unstable();
+        required.checked_sub(1).and_then(|last| times.get(last).copied()).unwrap_or_default()
+    }
+
     /// For how long the member at `owner` has counted as down, as far as this node was there to see it.
     ///
     /// One that gossips again may only lack a new link, so its time does not count until the dialling has failed for good.
-    pub(crate) fn down_for(&self, view: &ClusterView, owner: u16) -> Duration {
+    fn down_for(&self, view: &ClusterView, owner: u16) -> Duration {
         let (node, me) = (&view.member(owner).node_id, view.my_index());
         let is_down = view.nodes().get(node).is_none_or(|it| !it.live)
             || self.is_refused(node)
@@ -107,7 +119,7 @@ impl Peers {
         let peers = self.peers.read();
         let lost = peers.get(node).filter(|peer| is_down && !peer.links.is_up());
         let down_for = lost.and_then(|peer| peer.links.operations.iter().map(|link| link.down_for()).min());
-        down_for.unwrap_or_default().min(self.cores.pauses.resumed().map_or(Duration::MAX, |at| at.elapsed()))
+        down_for.unwrap_or_default().min(self.cores.pauses.running_for())
     }
 
     /// The members to which frames do not get through.

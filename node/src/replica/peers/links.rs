@@ -1,20 +1,26 @@
 //! The links to the members of one view, by their place in the owner table. A batch finds them without a lock or a name.
 
 use super::{LinkSet, Peer, Peers};
+use crate::cores::pauses::Pauses;
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub(crate) struct Links {
     view: Arc<ClusterView>,
     members: Vec<Option<Arc<LinkSet>>>,
     /// Whether each member stands in this node's zone.
     near: Vec<bool>,
+    pauses: Arc<Pauses>,
 }
 
 impl Links {
-    pub(super) fn new(view: Arc<ClusterView>, peers: &BTreeMap<NodeId, Peer>) -> Arc<Self> {
+    pub(super) fn new(
+        view: Arc<ClusterView>,
+        peers: &BTreeMap<NodeId, Peer>,
+        pauses: Arc<Pauses>,
+    ) -> Arc<Self> {
         let members =
             view.members().iter().map(|member| Some(peers.get(&member.node_id)?.links.clone())).collect();
         let zones = || view.record().into_iter().flat_map(|record| record.members()).map(|it| &it.zone);
@@ -22,7 +28,13 @@ impl Links {
         // A gateway is in no record.
         let own = own.or_else(|| view.nodes().get(view.me()).map(|me| &me.zone));
         let near = zones().map(|zone| Some(zone) == own).collect();
-        Arc::new(Self { view, members, near })
+        Arc::new(Self { view, members, near, pauses })
+    }
+
+    /// The part of a peer's `silence` in which this node has run. After a pause of all nodes, each would otherwise give up the others.
+    #[inline]
+    pub(crate) fn witnessed(&self, silence: Duration) -> Duration {
+        if silence.is_zero() { silence } else { silence.min(self.pauses.running_for()) }
     }
 
     /// Whether the member at `owner` stands in this node's zone. A leader does not know the zone of a gateway, and so waits for no
@@ -54,7 +66,7 @@ impl Peers {
         }
         // Stored under the lock, so that it cannot replace what knows of newer links.
         let peers = self.peers.read();
-        let links = Links::new(view.clone(), &peers);
+        let links = Links::new(view.clone(), &peers, self.cores.pauses.clone());
         self.by_owner.store(links.clone());
         Guard::from_inner(links)
     }
@@ -72,7 +84,7 @@ mod tests {
         for (zone, is_near) in [(member.me().zone, true), ("far".into(), false)] {
             let gateway = Cluster::new(NodeInfo { node_id: node_id(3), zone, ..member.me() });
             gateway.publish_record(member.view().record().unwrap().clone());
-            let links = Links::new(gateway.view(), &BTreeMap::new());
+            let links = Links::new(gateway.view(), &BTreeMap::new(), Arc::default());
             assert_eq!([links.is_near(0, false), links.is_near(0, true)], [is_near, false]);
         }
     }

@@ -114,11 +114,11 @@ impl Driver<'_, '_> {
         let owner = self.view().owners(vnode)[place];
         let delay = self.links().to(owner).map(|links| links.of(vnode)).map(|link| Delay {
             // Only batches make a link overdue, but a call that waits by design makes it silent, too.
-            silence: if mode == Mode::Brief && link.takes_reads() {
+            silence: self.links().witnessed(if mode == Mode::Brief && link.takes_reads() {
                 link.overdue(now)
             } else {
                 link.silence(now)
-            },
+            }),
             lag: if self.view().is_slow(owner) { link.last_delay() } else { Duration::ZERO },
         });
         patience(delay.unwrap_or_default(), self.batch.elapsed, self.request.timeout)
