@@ -227,9 +227,10 @@ pub const SCRIPTS: &[Script] = &[
         .steps(|| vec![leap(0), unheard_by(&[1], write(0)), write(1), read(2)]),
     script("quorum-writers-apart", &["lose_to_earlier_write"])
         .steps(|| vec![leap(0), unheard_by(&[1], write(0)), write(1), read(2)]),
+    // The second client has learned the time before all clocks leapt.
     script("quorum-writers-apart-with-own-tags", &["client_loses_to_earlier_write"])
         .on(|options| Options { access: Access::Routed, ..calm(options) })
-        .steps(|| vec![read(1), leap(0), write(0), write(1), read(2)]),
+        .steps(|| vec![read(1), leap(0), leap(1), leap(2), read(0), write(0), write(1), read(2)]),
     script("session-at-one-that-lags", &["ignore_session"]).steps(|| {
         let read = at(Consistency::One, read(2));
         vec![write(0), by(0, unheard_by(&[2], write(0))), by(0, read)]
