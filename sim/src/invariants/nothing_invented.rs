@@ -1,5 +1,6 @@
 //! Every value that is seen was written to that key by one write, and is seen under that write's one tag and expiry
 //! wherever it turns up: in acknowledgements, in hits, in stores. Changes of expiry may explain another expiry, and a raised tag.
+//! A write at QUORUM may have a second tag, just above that of another write.
 
 use super::Violation;
 use crate::{
@@ -136,17 +137,35 @@ impl<'a> Judge<'a> {
         })
     }
 
+    /// Whether `write` may have been repeated under its `second` tag before `at`, because another write had outranked its `first`.
+    fn is_repeated(&self, write: WriteId, (first, second): (Tag, Tag), at: SimTime) -> bool {
+        let is_just_below = |tag: Tag| first < tag && tag < second && second.ticks() <= tag.ticks() + 1;
+        let may_be_winner = |other: &Operation| match other.own_tag() {
+            // Its own repeat may hide the tag with which it has won.
+            Some(tag) => is_just_below(tag) || (tag > second && tag.writer().is_client()),
+            None => true,
+        };
+        let others = self.history.on(write.key).filter(|it| it.write_id() != write && it.start <= at);
+        second.writer().is_client()
+            && self.writes[&write].level.is_quorum(self.history.replicas)
+            && others.filter(|it| it.may_have_happened()).any(may_be_winner)
+    }
+
     fn stamped(&mut self, write: WriteId, stamp: Stamp, at: SimTime, describe: impl Fn() -> String) {
         self.expiries.entry((write.key, stamp.0)).or_default().insert(stamp.1);
         let (first, _) = self.stamps.entry(write).or_insert_with(|| (stamp, describe()));
         let first = *first;
         let is_touched = |stamp| self.is_touched(write.key, stamp, at);
         let (older, newer) = (first.min(stamp), first.max(stamp));
-        let touched = match older.0 == newer.0 {
-            true => is_touched(older) || is_touched(newer),
-            false => is_raised(older.0, newer.0) && is_touched(newer),
+        let keeps_expiry = || older.1 == newer.1 || is_touched(older) || is_touched(newer);
+        let is_explained = match older.0 == newer.0 {
+            true => keeps_expiry(),
+            false => {
+                (is_raised(older.0, newer.0) && is_touched(newer))
+                    || (self.is_repeated(write, (older.0, newer.0), at) && keeps_expiry())
+            }
         };
-        if first != stamp && !touched {
+        if !is_explained {
             let seen = &self.stamps[&write].1;
             let what = format!("one value under two stamps: {seen}, but {}", describe());
             self.violations.push(Violation::on(NAME, self.history, write.key, at, what));
@@ -199,6 +218,16 @@ mod tests {
             assert_eq!(count(check, [written(5), change, seen(bound - 1)]), 1);
         }
         assert_eq!(count(check, [written(5), seen(bound)]), 1);
+    }
+
+    #[test]
+    fn a_write_has_a_second_tag_only_just_above_another_write() {
+        let (repeat, rival) = (1 << 11 | 7, |number| Operation { client: 2, ..write(1, 0..10, number) });
+        let seen = read_of(&written(repeat), 5);
+        assert_eq!(count(check, [written(repeat), seen.clone(), rival(6)]), 0);
+        assert_eq!(count(check, [written(repeat), seen.clone(), rival(4)]), 1);
+        assert_eq!(count(check, [written(repeat).at_one(), seen.clone(), rival(6)]), 1);
+        assert_eq!(count(check, [written(repeat), seen]), 1);
     }
 
     #[test]
