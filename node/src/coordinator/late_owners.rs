@@ -58,6 +58,11 @@ impl<'a> LateOwners<'a> {
         self.links.map_or(stalled, |links| links.witnessed(stalled))
     }
 
+    /// How long the last answer of `owner` took.
+    pub(super) fn last_delay(self, owner: u16) -> Duration {
+        self.link(owner).map_or(Duration::ZERO, Link::last_delay)
+    }
+
     /// How long an answer of `owner` may take before it is late; `None` if it never is.
     #[inline]
     pub(super) fn timeout(self, owner: u16) -> Option<Duration> {

@@ -4,16 +4,20 @@
 //! that has operations and none in flight. It reads the clocks twice, however many rounds it moves. Its rounds share a
 //! ballot, and its guesses for the same owners are one round.
 
+mod searches;
+
 use super::{
     courier::{Address, Courier, Envelope, Now, Sending, Sent},
     evidence::Evidence,
     flight::{Flight, Operations},
     leader::{Allowance, Leader, News},
+    patience,
     phase::Terms,
-    proposal::{Circumstances, Decisions, Operation, propose},
+    proposal::{Circumstances, Decisions, Operation, Proposal, propose},
     queue::{Batch, Names, Waiting},
     room::Room,
     round::{Decided, Failure, Message, Round, Step, setback},
+    search::Searches,
     sync,
     unpublished::Unpublished,
     void::VoidRounds,
@@ -89,7 +93,9 @@ pub(super) struct Driver {
     failed: BTreeMap<Vnode, Tag>,
     void: VoidRounds,
     unpublished: Unpublished,
+    searches: Searches,
     ended: Vec<(Operations, Result<Decided, Decisions>)>,
+    /// They go back to the queue, unless they [give way](Self::give_way).
     answered: Vec<Batch>,
     heard: Vec<(Sent, RoundResult)>,
     /// Batches that wait for flash.
@@ -116,6 +122,7 @@ impl Driver {
             failed: BTreeMap::new(),
             void: VoidRounds::default(),
             unpublished: Unpublished::default(),
+            searches: Searches::default(),
             ended: Vec::new(),
             answered: Vec::new(),
             heard: Vec::new(),
@@ -141,6 +148,7 @@ impl Driver {
             }
             self.leave_hints();
             self.answer_all();
+            self.advance_searches();
             self.exchange(&mut batches, is_idle);
             if self.has_retired {
                 return;
@@ -157,12 +165,16 @@ impl Driver {
 
     /// Lets other tasks run after every turn, and has this one woken when there is work.
     fn pause(&mut self, mut timer: Pin<&mut Sleep>, context: &mut Context<'_>) -> Poll<()> {
-        let wake = self.began + self.hedge.map_or(self.wake, |hedge| hedge.min(self.wake));
+        let others = self.answered.iter().map(|it| it.resumes).chain(self.hedge).chain(self.searches.wake());
+        let wake = self.began + others.fold(self.wake, Ord::min);
         if timer.deadline() != wake {
             timer.as_mut().reset(wake);
         }
         let mut inbox = self.leader.lanes[self.lane].inbox.lock();
-        let has_work = inbox.queue.is_due() || !inbox.news.is_empty() || !self.ended.is_empty();
+        let has_work = inbox.queue.is_due()
+            || !inbox.news.is_empty()
+            || !self.ended.is_empty()
+            || self.searches.has_news();
         inbox.waker = Some(context.waker().clone());
         drop(inbox);
         if has_work || self.courier.poll(context) || timer.poll(context).is_ready() {
@@ -184,9 +196,13 @@ impl Driver {
     /// Gives back the batches that are answered, and takes the next ones. A driver that `is_idle` retires if there is none.
     fn exchange(&mut self, batches: &mut Vec<Batch>, is_idle: bool) {
         let (mut inbox, mut expired) = (self.leader.lanes[self.lane].inbox.lock(), Vec::new());
-        self.answered.drain(..).for_each(|batch| inbox.queue.put_back(batch, self.now.instant, &mut expired));
+        let now = self.elapsed();
+        self.answered
+            .extract_if(.., |batch| batch.resumes <= now)
+            .for_each(|batch| inbox.queue.put_back(batch, self.now.instant, &mut expired));
         inbox.queue.take(batches);
-        self.has_retired = is_idle && batches.is_empty();
+        self.has_retired =
+            is_idle && batches.is_empty() && self.answered.is_empty() && self.searches.is_empty();
         inbox.has_driver = !self.has_retired;
         drop(inbox);
         expired.into_iter().for_each(|waiting| waiting.refuse(Refusal::Late));
@@ -209,13 +225,33 @@ impl Driver {
     fn hedge_rounds(&mut self) {
         self.hedge = None;
         for number in 0..self.flights.len() {
-            if let Some(mut flight) = self.flights[number].take_if(|it| it.round.can_hedge()) {
+            if let Some(mut flight) = self.flights[number].take_if(|it| heeds_lateness(&it.round)) {
                 let links = self.leader.replicas.peers.links_of(&flight.envelope.view);
                 let late = LateOwners::new(&links, flight.round.terms.vnode, self.leader.hedge_after);
-                flight.round.hedge(|owner| late.is_late(owner, self.now.instant));
+                if flight.round.can_hedge() {
+                    flight.round.hedge(|owner| late.is_late(owner, self.now.instant));
+                } else if self.holds_up_others(&flight) {
+                    let Flight { round: Round { terms, .. }, envelope, operations, .. } = &mut *flight;
+                    let hold = patience::hold(terms.deadline.saturating_sub(terms.began));
+                    terms.origins.retain(|owner| {
+                        let delay = late
+                            .last_delay(*owner)
+                            .max(late.stalled_for(iter::once(*owner), self.now.instant));
+                        // An owner that lacks the base of patches catches up only if one round waits for it.
+                        delay <= hold
+                            && (!envelope.view.is_slow(*owner) || operations.batch.lagging.contains(owner))
+                    });
+                }
                 self.advance(flight, self.elapsed());
             }
         }
+    }
+
+    /// Whether more than one operation of a vnode waits for this round.
+    fn holds_up_others(&self, flight: &Flight) -> bool {
+        let inbox = self.leader.lanes[self.lane].inbox.lock();
+        let mut all = iter::once(&flight.operations).chain(flight.shares.iter().map(|(_, it)| it));
+        all.any(|Operations { batch, .. }| batch.waiting.len() > 1 || inbox.queue.has_waiting(batch.vnode))
     }
 
     fn hear_all(&mut self) {
@@ -256,11 +292,21 @@ impl Driver {
     }
 
     /// Gives the outcome of messages to the rounds that await it. Several messages have the same only if all are accepted.
-    fn take_outcome(&mut self, Sent { owner, messages, .. }: Sent, outcome: RoundResult, now: Duration) {
+    fn take_outcome(
+        &mut self,
+        Sent { owner, messages, envelope }: Sent,
+        outcome: RoundResult,
+        now: Duration,
+    ) {
         let outcomes = iter::once(outcome).chain(iter::repeat_with(|| Ok(RoundAnswer::Accepted)));
         for (message, outcome) in messages.iter().zip(outcomes) {
             let awaits = |it: &mut Box<Flight>| it.round.awaits(owner, message);
-            let Some(mut flight) = self.flight(message.vnode()).take_if(awaits) else { continue };
+            let Some(mut flight) = self.flight(message.vnode()).take_if(awaits) else {
+                if let Message::Prepare(prepare) = message {
+                    self.hear_late(&envelope.view, owner, prepare, outcome);
+                }
+                continue;
+            };
             if messages.len() == 1 && !mutant::active("share_another_vnodes_answer") {
                 flight.separate().for_each(|alone| self.keep(alone));
             }
@@ -307,7 +353,14 @@ impl Driver {
         while let Some(step) = flight.round.next(now) {
             match step {
                 Step::Send(owner, message) => self.send(&mut flight, owner, message, now),
-                Step::Run(evidence) => {
+                Step::Run(mut evidence, unheard) => {
+                    if let Some(unheard) = unheard {
+                        *evidence = self.set_aside(&mut flight, &evidence, *unheard);
+                        if flight.operations.count == 0 {
+                            flight.round.propose(Some(Proposal::default()), now);
+                            continue;
+                        }
+                    }
                     let Flight { round, envelope: Envelope { view, deadline }, operations, .. } =
                         &mut *flight;
                     self.run_operations(round, operations, (view, *deadline), *evidence, now);
@@ -326,9 +379,18 @@ impl Driver {
                 }
                 Step::Retry => {
                     let view = self.leader.replicas.local.cluster.view();
-                    let all =
-                        iter::once(flight.operations).chain(flight.shares.into_iter().map(|(_, it)| it));
-                    return all.for_each(|it| self.begin(it.batch, &view, false, Loads::default()));
+                    let mut all = Vec::from_iter(flight.separate());
+                    all.insert(0, flight);
+                    for Flight { round, operations: Operations { mut batch, .. }, .. } in
+                        all.into_iter().map(|it| *it)
+                    {
+                        if self.give_way(&round.terms, &mut batch) {
+                            self.ended.push((Operations { batch, count: 0 }, Ok(Decided::default())));
+                        } else {
+                            self.begin(batch, &view, false, Loads::default());
+                        }
+                    }
+                    return;
                 }
             }
         }
@@ -364,7 +426,7 @@ impl Driver {
     /// Keeps a round that waits.
     fn keep(&mut self, flight: Box<Flight>) {
         self.wake = flight.round.wake().map_or(self.wake, |wake| wake.min(self.wake));
-        if self.hedge.is_none() && flight.round.can_hedge() {
+        if self.hedge.is_none() && heeds_lateness(&flight.round) {
             self.hedge = Some(self.elapsed() + HEDGE_EVERY);
         }
         let vnode = flight.round.terms.vnode;
@@ -372,8 +434,9 @@ impl Driver {
         always("a leader has one round of a vnode at a time", || earlier.is_none());
     }
 
-    fn fail(&mut self, Flight { mut round, operations, .. }: Flight, failure: Failure) {
+    fn fail(&mut self, Flight { mut round, mut operations, .. }: Flight, failure: Failure) {
         self.conclude(&round, false);
+        self.give_way(&round.terms, &mut operations.batch);
         if failure.maybe {
             self.unpublished.keep(round.terms.vnode, round.take_effects());
             if let Some(holders) = round.possible_holders() {
@@ -383,6 +446,26 @@ impl Driver {
         let failures = round.failures(failure, operations.count);
         tracing::debug!(ballot = ?round.terms.ballot.tag, ?failures, "round failed");
         self.ended.push((operations, Err(failures)));
+    }
+
+    /// Keeps `batch` out for a while if another leader has interrupted its round, and returns whether it does. The pauses of
+    /// coordinators would not do: each new operation begins a round at once.
+    fn give_way(&self, Terms { vnode, ballot, began, deadline, .. }: &Terms, batch: &mut Batch) -> bool {
+        let (local, now) = (&self.leader.replicas.local, self.elapsed());
+        let promised = local.acceptor().promised(*vnode).map(|it| it.tag);
+        let has_rival = promised.is_some_and(|rival| {
+            let is_slow = |view: &ClusterView| {
+                let mut slow = view.owners(*vnode).iter().filter(|it| view.is_slow(**it));
+                slow.any(|it| writer(view, *it, self.leader.regions.get()) == Some(rival.writer()))
+            };
+            // The clients of prompt nodes do not wait for the rounds of a slow one.
+            rival > ballot.tag && rival.writer() != ballot.tag.writer() && !is_slow(&local.cluster.glance())
+        });
+        if has_rival {
+            batch.resumes =
+                now + patience::give_way(now.saturating_sub(*began), deadline.saturating_sub(now));
+        }
+        has_rival
     }
 
     /// Notes how a round has ended.
@@ -438,6 +521,9 @@ impl Driver {
     /// Begins the round of `batch`. A guess stays open until [`Self::send_guesses`].
     fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool, mut loads: Loads) {
         batch.refuse_late(self.now.instant);
+        if !self.searches.is_empty() {
+            self.rejoin_searches(&mut batch);
+        }
         self.leader.discover(&mut batch, view, self.now.millis);
         if self.edit_in_place(&mut batch, view) {
             // The scripts behind them were rehearsed on older values, and perhaps not at all.
@@ -556,6 +642,7 @@ impl Driver {
             may_have_evicted: false,
             must_hold: None,
             void: Vec::new(),
+            findings: Vec::new(),
         };
         Ok((Round::new(terms, prepare, evidence, Vec::new(), now), deadline, None))
     }
@@ -572,7 +659,15 @@ impl Driver {
     ) -> Result<(Round, Instant, Option<Evidence>), Setback> {
         let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
-        let terms = self.terms(batch, waiting, view, now, deadline).ok_or(Setback::Unavailable)?;
+        let mut terms = self.terms(batch, waiting, view, now, deadline).ok_or(Setback::Unavailable)?;
+        let findings = if self.searches.is_empty() {
+            Some(Vec::new())
+        } else {
+            self.findings(view, &terms, &keys, &ids)
+        };
+        terms.insists |= findings.is_none();
+        // A witness would compare only the leader's copies.
+        let may_guess = may_guess && findings.as_ref().is_some_and(Vec::is_empty);
         let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
         let (ballot, me, check) = (terms.ballot, terms.me, FenceCheck::Hash(fence(view, vnode)));
         let operations = batch.operations(ids.len());
@@ -594,6 +689,7 @@ impl Driver {
             may_have_evicted: local.store.may_have_evicted(),
             must_hold: view.my_index().filter(|_| view.has_edits_at_one()),
             void,
+            findings: findings.unwrap_or_default(),
         };
 
         let witnesses = terms.witnesses();
@@ -660,6 +756,9 @@ impl Driver {
         let late = LateOwners::new(&links, batch.vnode, self.leader.hedge_after);
         let mut slow = Owners::from_slice(&goal.targets);
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
+        let mut tardy = Owners::new();
+        let hold = || patience::hold(deadline.saturating_duration_since(now));
+        tardy.extend(slow.iter().copied().filter(|it| view.is_slow(*it) && late.last_delay(*it) > hold()));
         let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
         let asks_all = (view.has_edits_at_one() || batch.sync.is_some())
             && !has_lease()
@@ -673,7 +772,9 @@ impl Driver {
                 if stalled > patience {
                     dead.push(owner);
                 } else if !stalled.is_zero() {
-                    let left = limits::SOLE_COPY_PATIENCE.saturating_sub(stalled);
+                    // An owner that always takes so long has not stalled yet.
+                    let left = limits::SOLE_COPY_PATIENCE
+                        .saturating_sub(stalled.saturating_sub(late.last_delay(owner)));
                     given_up_at = given_up_at.max(Some(now - self.began + left));
                 }
             }
@@ -688,6 +789,8 @@ impl Driver {
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
             slow,
+            tardy,
+            insists: batch.sync.is_some() || mutant::active("search_holds_up_vnode"),
             given_up_at,
             unlikely: self.leader.replicas.local.unlikely_holders(view, batch.vnode),
             is_at_one: waiting.iter().all(|it| it.is_at_one),
@@ -697,6 +800,7 @@ impl Driver {
             is_single_slot: first_key(waiting)
                 .is_some_and(|key| view.single_slot(Keyspace::of(key.as_bytes())).is_some()),
             hedge_after: self.leader.hedge_after,
+            began: now - self.began,
             deadline: deadline.saturating_duration_since(self.began),
         })
     }
@@ -814,8 +918,12 @@ impl Driver {
             if decisions.len() > 1 {
                 sometimes("operations share a round");
             }
+            let vnode = batch.vnode;
             for (waiting, decision) in batch.remove(decisions.len()).zip(decisions) {
-                let Waiting { operation: Operation { program, .. }, origin, done, .. } = waiting;
+                let Waiting { operation: Operation { program, number }, origin, done, .. } = waiting;
+                if !self.searches.is_empty() && matches!(decision, Decision::Done(_) | Decision::Read(_)) {
+                    self.searches.forget(vnode, number.id);
+                }
                 replicas.local.revoke_deleted(&program);
                 bus.decided(&program, origin.as_ref(), &decision);
                 done.call(Ok(ReplicaAnswer::Decision(decision)));
@@ -845,6 +953,11 @@ fn note_versions(prepare: &mut Prepare, own: &Promise) {
     for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
         *known = copy.as_ref().filter(|copy| is_calm(copy)).map(|copy| copy.version);
     }
+}
+
+/// Whether `round` may go on sooner once an owner is late.
+fn heeds_lateness(round: &Round) -> bool {
+    round.can_hedge() || round.lingers_for_origin()
 }
 
 /// A leader queues only operations with keys.

@@ -39,6 +39,34 @@ pub(super) struct Evidence {
     pub(super) must_hold: Option<u16>,
     /// The leader's last [void](super::void) rounds. Their operations take effect only if a later round builds on them.
     pub(super) void: Vec<Tag>,
+    /// Ascending by key.
+    pub(super) findings: Vec<Finding>,
+}
+
+/// What a [search](super::search) has found out about a key that a quorum lacked.
+#[derive(Debug, Clone)]
+pub(super) struct Finding {
+    pub(super) key: Key,
+    /// The newest copy, and its owner.
+    pub(super) newest: Option<(u16, KeyCopy)>,
+    /// No owner that was not heard can change that.
+    is_final: bool,
+    /// Those of the copy, if it is an edit.
+    receipts: Vec<(Tag, Arc<Receipt>)>,
+    /// Up to this ballot some of them may be missing.
+    horizon: Option<Tag>,
+}
+
+impl Finding {
+    /// That of a search that has given up.
+    pub(super) fn nothing(key: Key) -> Self {
+        Self { key, newest: None, is_final: false, receipts: Vec::new(), horizon: None }
+    }
+
+    /// Of two about one key, the larger tells more.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        (self.newest.as_ref().map(|(_, copy)| (copy.version, !copy.is_evicted)), self.is_final)
+    }
 }
 
 /// The newest version of a key, which the round builds on.
@@ -126,12 +154,64 @@ impl Evidence {
     #[inline]
     pub(super) fn may_be_elsewhere(&self, place: usize) -> bool {
         let has_heard_all = || {
-            self.promises.iter().filter(|(_, it)| it.votes).count() >= self.owners
-                && !self.may_be_hinted(place)
+            let voters = self.promises.iter().filter(|(_, it)| it.votes).count();
+            (voters >= self.owners && !self.may_be_hinted(place))
+                || self.current_finding(place).is_some_and(|it| it.is_final)
         };
         !is_final(!self.may_have_evicted, has_heard_all)
             && self.copies(place).all(|copy| copy.is_evicted || Some(copy.version) < self.newest(place))
             && !mutant::active("missing_key_leaves_no_tombstone")
+    }
+
+    /// Whether that key [may be elsewhere](Self::may_be_elsewhere), and no search has looked for it.
+    #[inline]
+    pub(super) fn seeks(&self, place: usize) -> bool {
+        self.may_be_elsewhere(place) && self.current_finding(place).is_none()
+    }
+
+    /// The evidence about the keys at these ascending `places`.
+    pub(super) fn about(&self, places: &[usize]) -> Self {
+        let mut part = self.clone();
+        part.keys = places.iter().map(|place| self.keys[*place].clone()).collect();
+        for (_, promise) in &mut part.promises {
+            promise.copies = places.iter().map(|place| promise.copies[*place].take()).collect();
+        }
+        part.findings.retain(|finding| part.keys.binary_search(&finding.key).is_ok());
+        part
+    }
+
+    /// What it can tell a later round of the key at `place`. `None` if the newest version came without its value.
+    pub(super) fn finding(&self, place: usize) -> Option<Finding> {
+        let promised =
+            self.promises.iter().filter_map(|(owner, it)| Some((*owner, it.copies[place].clone()?)));
+        let found = self.finding_of(place).and_then(|it| it.newest.clone());
+        let newest =
+            promised.chain(found).max_by_key(|(_, it)| (it.version, !it.is_evicted, it.value.is_some()));
+        if newest.as_ref().is_some_and(|(_, it)| !(it.is_evicted || it.version.dead || it.value.is_some())) {
+            return None;
+        }
+        let of_edit = self.receipts().filter(|(ballot, _)| Some(*ballot) == self.base_ballot(place));
+        Some(Finding {
+            key: self.keys[place].clone(),
+            newest,
+            is_final: !self.may_be_elsewhere(place),
+            receipts: of_edit.cloned().collect(),
+            horizon: self.horizon_of_base(place),
+        })
+    }
+
+    fn finding_of(&self, place: usize) -> Option<&Finding> {
+        let found = self.findings.binary_search_by(|finding| finding.key.cmp(&self.keys[place]));
+        found.ok().map(|number| &self.findings[number])
+    }
+
+    /// The finding about the key at `place`, unless a promise shows that it has changed since. One without a copy says no more than the
+    /// silence of an owner, unless it is final.
+    fn current_finding(&self, place: usize) -> Option<&Finding> {
+        self.finding_of(place).filter(|it| match &it.newest {
+            Some((_, copy)) => Some(copy.version) == self.newest(place),
+            None => !it.is_final || self.newest(place).is_none(),
+        })
     }
 
     /// The owners that have made no promise.
@@ -141,7 +221,8 @@ impl Evidence {
 
     /// Whether a hint may still bring the evicted value to an owner that has missed it.
     fn may_be_hinted(&self, place: usize) -> bool {
-        let knowing = self.copies(place).filter(|copy| Some(copy.version) == self.newest(place)).count();
+        let knowing =
+            self.promised_copies(place).filter(|copy| Some(copy.version) == self.newest(place)).count();
         !self.has_regions && (1..self.owners).contains(&knowing)
     }
 
@@ -204,7 +285,8 @@ impl Evidence {
     /// An operation takes effect only with a round whose receipts a quorum has accepted. Each round is ruled out by itself: two
     /// owners with receipts of two rounds are no quorum.
     pub(super) fn fate(&self, program: &Program, number: OperationNumber) -> Option<Decision> {
-        let has_traces = self.promises.iter().any(|(_, it)| it.horizon.is_some() || !it.receipts.is_empty());
+        let has_traces = self.promises.iter().any(|(_, it)| it.horizon.is_some() || !it.receipts.is_empty())
+            || self.findings.iter().any(|it| it.horizon.is_some() || !it.receipts.is_empty());
         if !has_traces || program::is_read_only(program) {
             return None;
         }
@@ -315,7 +397,7 @@ impl Evidence {
     /// Whether all promises have the newest version of the key at `place`, with its value.
     pub(super) fn is_unanimous(&self, place: usize) -> bool {
         let holders =
-            self.copies(place).filter(|it| !it.is_evicted && Some(it.version) == self.newest(place));
+            self.promised_copies(place).filter(|it| !it.is_evicted && Some(it.version) == self.newest(place));
         holders.count() == self.promises.len()
     }
 
@@ -326,7 +408,8 @@ impl Evidence {
 
     /// Receipts up to this ballot may be missing.
     fn horizon(&self) -> Option<Tag> {
-        self.promises.iter().filter_map(|(_, promise)| promise.horizon).max()
+        let found = self.findings.iter().filter_map(|finding| finding.horizon);
+        self.promises.iter().filter_map(|(_, promise)| promise.horizon).chain(found).max()
     }
 
     /// Receipts of the edit at `place` may be missing up to this ballot. An owner that has accepted the edit has got them with it, so
@@ -337,9 +420,10 @@ impl Evidence {
         holder.map_or_else(|| self.horizon(), |(_, it)| it.horizon).min(self.base_ballot(place))
     }
 
-    /// The receipts of all promises.
+    /// The receipts of all promises and findings.
     pub(super) fn receipts(&self) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> + Clone {
-        self.promises.iter().flat_map(|(_, promise)| &promise.receipts)
+        let found = self.findings.iter().flat_map(|finding| &finding.receipts);
+        self.promises.iter().flat_map(|(_, promise)| &promise.receipts).chain(found)
     }
 
     fn newest(&self, place: usize) -> Option<Version> {
@@ -347,6 +431,11 @@ impl Evidence {
     }
 
     fn copies(&self, place: usize) -> impl Iterator<Item = &KeyCopy> {
+        let found = self.finding_of(place).and_then(|finding| finding.newest.as_ref());
+        self.promised_copies(place).chain(found.map(|(_, copy)| copy))
+    }
+
+    fn promised_copies(&self, place: usize) -> impl Iterator<Item = &KeyCopy> {
         self.promises.iter().filter_map(move |(_, promise)| promise.copies[place].as_ref())
     }
 

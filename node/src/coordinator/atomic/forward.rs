@@ -1,6 +1,9 @@
 //! Sends an operation to the leader of its keys, and repeats it under its number until there is an answer.
 
-use super::replies::{Patience, Reply};
+use super::{
+    patience,
+    replies::{Patience, Reply},
+};
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Plan},
     replica::{Done, Forwarded, Leads as _, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
@@ -15,8 +18,6 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Another owner takes over from a first leader that is silent for one part in so many of the request's time.
-const ATTEMPT_PART: u32 = 4;
 /// The longest pause between two attempts is two to this power in milliseconds.
 const BACKOFF_STEPS: u32 = 6;
 /// How often a repeat that is in doubt is tried again, and after which pause. Its round may have lacked an owner that knows.
@@ -252,7 +253,7 @@ impl Forwarding<'_> {
     /// Until when it waits for that node.
     fn patience(&self, leader: u16, now: Instant, has_successor: bool) -> Patience {
         let Self { began, deadline, .. } = *self;
-        let part = (deadline - began) / ATTEMPT_PART;
+        let part = patience::attempt(deadline - began);
         let until = match has_successor {
             false => deadline,
             // Two silent leaders are more likely to wait for a third owner than to have failed, and that one would lead next.
@@ -323,7 +324,7 @@ impl Forwarding<'_> {
         CoordinatorError::Unfinished { why: why.into(), maybe: true }
     }
 
-    /// Grows with the tries and differs between operations, so that two leaders stop outbidding each other.
+    /// Grows with the tries and differs between operations, so that repeats do not come all at once.
     fn pause(&self, tries: u32) -> Duration {
         let chance = xxh3_64_with_seed(&self.number.id.to_le_bytes(), tries.into());
         Duration::from_millis(chance % (1 << tries.min(BACKOFF_STEPS)))

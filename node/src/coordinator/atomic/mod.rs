@@ -10,7 +10,8 @@
 //! # Special cases
 //!
 //! Both phases carry one fence, and need old and new owners while these change. They wait briefly for the owner that the coordinator
-//! reads first, so that its clients read their own writes at ONE. An Accept above 64 KiB waits as briefly for every living owner.
+//! reads first, so that its clients read their own writes at ONE. They do without a slow one once it holds up other
+//! operations. An Accept above 64 KiB waits as briefly for every living owner. [`patience`] has the lengths of all waits.
 //!
 //! - **Undecided edits:** Only decided edits become hints. Copies from anti-entropy and rebuilds do not count as accepted. A read
 //!   at QUORUM that finds an undecided edit asks the leader. A new edit carries the receipts of an undecided base.
@@ -19,13 +20,14 @@
 //!   expiry elsewhere. A program that cannot write needs no receipt.
 //! - **Missing keys:** Owners evict settled values without a record. So a leader that may have evicted anything, or hears of an
 //!   eviction, asks all living owners before it answers that a key is missing; a plain read or a guess that creates the key does
-//!   not. If one is silent or may still get the evicted value as a hint, a program that may write leaves a tombstone, except with
+//!   not. The operation waits for a slow one in a [`search`], beside the rounds. If one is silent or may still get the evicted value as a hint, a program that may write leaves a tombstone, except with
 //!   regions.
 //! - **Repeats that change nothing:** They leave a receipt, which stops a first attempt that is still on its way. After another
 //!   leader's round or an abandoned guess, a silent owner may hold an edit of it, so the repeat stores its keys anew. With
 //!   regions it does so only over this region's edit, and else answers `maybe`.
 //! - **Guesses:** A repeat is never guessed. A silent witness is joined by the other owner. A witness's receipt does not prove
 //!   that the leader has accepted.
+//! - **Two leaders:** One whose round another has interrupted gives way: it begins no round of that vnode until the other can have ended.
 //! - **Void rounds:** A flush or a write may replace an edit that one owner has accepted. While another owner is away, its receipt
 //!   leaves the operation in doubt, unless the leader knows that the round has reached fewer owners than any quorum needs.
 //! - **Shared rounds:** The guesses that one lane begins in a turn share their state and messages if they have the same owners
@@ -56,6 +58,7 @@ mod leader;
 mod numbering;
 mod offer;
 mod patches;
+mod patience;
 mod phase;
 mod proposal;
 mod queue;
@@ -65,6 +68,7 @@ mod room;
 mod round;
 #[cfg(test)]
 mod round_tests;
+mod search;
 mod sync;
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,10 @@
 //! Pure: the terms of a round, and where its owners stand in one phase.
 
+use super::patience;
 use crate::coordinator::quorum::Goal;
 use shoal_membership::hooks::always;
 use shoal_proto::types::{Accept, EditBallot, Entry, Key, Owners, Setback, Vnode};
 use std::time::Duration;
-
-/// A phase that has its quorum waits for further owners for one part in so many of the round's time.
-const COURTESY: u32 = 8;
 
 /// What stays the same through a round.
 #[derive(Debug, Clone)]
@@ -24,6 +22,10 @@ pub(super) struct Terms {
     pub(super) dead: Owners,
     /// Those that are slow or late. They are asked last.
     pub(super) slow: Owners,
+    /// The slow ones whose answers come after any courtesy has ended.
+    pub(super) tardy: Owners,
+    /// It leaves no key to a [search](super::search), and waits for the owners itself.
+    pub(super) insists: bool,
     /// Until when a search waits for owners that have stalled already. The time since then counts as waited.
     pub(super) given_up_at: Option<Duration>,
     /// Those that a full cache leaves without cold keys.
@@ -34,6 +36,7 @@ pub(super) struct Terms {
     pub(super) is_single_slot: bool,
     /// How long a phase waits for an owner before it asks another.
     pub(super) hedge_after: Duration,
+    pub(super) began: Duration,
     pub(super) deadline: Duration,
 }
 
@@ -49,7 +52,9 @@ pub(super) struct Phase {
     pub(super) lagging: Owners,
     /// Until when it waits for more than a quorum.
     pub(super) courtesy: Duration,
-    /// Until when it waits for an owner that may hold the only copy of a key. At least half of the time is left to go on without it.
+    /// It waits for no more than that.
+    pub(super) is_lingering: bool,
+    /// When an owner that may hold the only copy of a key is given up.
     pub(super) search: Duration,
     /// When the awaited owners count as silent.
     pub(super) wake: Duration,
@@ -103,15 +108,17 @@ impl Terms {
 impl Phase {
     /// Nobody is asked yet.
     pub(super) fn new(terms: &Terms, now: Duration) -> Self {
-        let halfway = now + terms.deadline.saturating_sub(now) / 2;
+        let time = terms.deadline.saturating_sub(now);
+        let search = now + patience::search(time);
         Self {
             unasked: Owners::from_slice(&terms.goal.targets),
             awaited: Owners::new(),
             accepted: Owners::new(),
             missed: Owners::new(),
             lagging: Owners::new(),
-            courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
-            search: terms.given_up_at.map_or(halfway, |at| at.min(halfway)),
+            courtesy: now + patience::hold(time),
+            is_lingering: false,
+            search: terms.given_up_at.map_or(search, |at| at.min(search)),
             wake: terms.wake(now),
             is_silent: false,
             is_hedged: false,
@@ -130,8 +137,9 @@ impl Phase {
     }
 
     /// Whether it waits for one of these owners although it has a quorum.
-    pub(super) fn waits_for(&self, now: Duration, is_wanted: impl Fn(&u16) -> bool) -> bool {
-        self.awaited.iter().any(is_wanted) && now < self.courtesy
+    pub(super) fn waits_for(&mut self, now: Duration, is_wanted: impl Fn(&u16) -> bool) -> bool {
+        self.is_lingering = self.awaited.iter().any(is_wanted) && now < self.courtesy;
+        self.is_lingering
     }
 
     /// Whether another round is a better bet than the owners that are still silent.

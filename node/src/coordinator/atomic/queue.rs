@@ -7,10 +7,6 @@ use smallvec::SmallVec;
 use std::mem;
 use tokio::time::Instant;
 
-/// An operation that rounds pass over for one part in so many of its time is refused. Its coordinator would soon take the leader
-/// for dead, and could then no longer tell whether the operation has run.
-const BACKLOG: u32 = 8;
-
 /// One attempt at an operation, and who waits for it.
 pub(super) struct Waiting {
     pub(super) operation: Operation,
@@ -22,7 +18,8 @@ pub(super) struct Waiting {
     pub(super) done: Done,
     /// Its share of the queue's bound.
     pub(super) bytes: usize,
-    /// When it is refused, once a round has ended without it.
+    /// When it is refused, once a round has ended without it. Its coordinator would soon take the leader for dead, and could then
+    /// no longer tell whether the operation has run.
     pub(super) expires: Option<Instant>,
     pub(super) _queued: Queued,
 }
@@ -54,7 +51,9 @@ pub(super) struct Batch {
     pub(super) lagging: Owners,
     /// Its round is a [sync](super::sync). That keeps edits in place out, also if no operation waits.
     pub(super) sync: Option<Queued>,
-    /// Of the operations that it has answered.
+    /// Its vnode gives way to another leader until then, as the driver counts.
+    pub(super) resumes: std::time::Duration,
+    /// Of the operations that it has answered or left to a search.
     freed: usize,
 }
 
@@ -99,11 +98,23 @@ impl Queue {
         !self.due.is_empty()
     }
 
+    /// Whether operations wait behind the batch of `vnode`.
+    pub(super) fn has_waiting(&self, vnode: Vnode) -> bool {
+        self.lines.get(usize::from(vnode.0)).is_some_and(|line| !line.waiting.is_empty())
+    }
+
     /// Adds a batch for each vnode that is due.
     pub(super) fn take(&mut self, batches: &mut Vec<Batch>) {
         batches.extend(self.due.drain(..).map(|vnode| {
             let Line { waiting, lagging, .. } = &mut self.lines[usize::from(vnode.0)];
-            Batch { vnode, waiting: mem::take(waiting), lagging: mem::take(lagging), sync: None, freed: 0 }
+            Batch {
+                vnode,
+                waiting: mem::take(waiting),
+                lagging: mem::take(lagging),
+                sync: None,
+                resumes: std::time::Duration::ZERO,
+                freed: 0,
+            }
         }));
     }
 
@@ -115,7 +126,7 @@ impl Queue {
             line.waiting = batch.waiting;
         }
         let has_expired = |waiting: &mut Waiting| {
-            let expires = || now + waiting.deadline.saturating_duration_since(now) / BACKLOG;
+            let expires = || now + super::patience::hold(waiting.deadline.saturating_duration_since(now));
             *waiting.expires.get_or_insert_with(expires) <= now
         };
         expired.extend(line.waiting.extract_if(.., has_expired).inspect(|it| batch.freed += it.bytes));
@@ -176,6 +187,11 @@ impl Batch {
     /// The first `count` operations.
     pub(super) fn operations(&self, count: usize) -> impl Iterator<Item = &Operation> + Clone {
         self.waiting.iter().take(count).map(|waiting| &waiting.operation)
+    }
+
+    /// Takes out those of the first `count` operations that are meant.
+    pub(super) fn extract(&mut self, count: usize, is_meant: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+        self.waiting.extract_if(..count, |it| is_meant(it)).inspect(|it| self.freed += it.bytes).collect()
     }
 
     /// Takes out the first `count` operations, to answer them.

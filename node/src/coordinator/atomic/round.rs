@@ -19,6 +19,7 @@ use super::{
     offer::Offer,
     phase::{Phase, Terms},
     proposal::{Decisions, Operation, Proposal, renewed},
+    search::Unheard,
     unpublished::Effects,
 };
 use crate::{
@@ -46,8 +47,9 @@ pub(super) enum Message {
 pub(super) enum Step {
     /// It gives the answer to [`Round::hear`]. The owner may be this node.
     Send(u16, Message),
-    /// It runs the operations, and gives the result to [`Round::propose`].
-    Run(Box<Evidence>),
+    /// It runs the operations, and gives the result to [`Round::propose`]. If owners are unheard, it first leaves the operations to a
+    /// search whose keys the evidence [seeks](Evidence::seeks).
+    Run(Box<Evidence>, Option<Box<Unheard>>),
     /// It begins a round in two phases for the same operations. No owner has accepted the guess, and none will.
     Retry,
     /// It answers the operations.
@@ -86,6 +88,8 @@ pub(super) struct Round {
     decided: Decided,
     has_edited: bool,
     kind: Kind,
+    /// The owners that were sent its guess.
+    witnesses: Owners,
     /// See [`Round::cleared`].
     cleared: Option<Tag>,
 }
@@ -167,7 +171,17 @@ impl Round {
             !quorums.is_empty() && quorums.iter().all(|(owners, required)| 2 * required > owners.len())
         });
         let (repeats, decided) = (Vec::new(), Decided::default());
-        Self { terms, repeats, stage, phase, decided, has_edited: false, kind, cleared: None }
+        Self {
+            terms,
+            repeats,
+            stage,
+            phase,
+            decided,
+            has_edited: false,
+            kind,
+            witnesses: Owners::new(),
+            cleared: None,
+        }
     }
 
     /// The keys of which it awaits promises.
@@ -187,8 +201,9 @@ impl Round {
     /// How many owners may ever have the receipts of a round that has failed. `None` for a transaction, which others may finish.
     pub(super) fn possible_holders(&self) -> Option<usize> {
         let Self { terms, phase, .. } = self;
-        // A guess reaches a dead owner only after its leader has accepted.
-        let is_passed_over = |owner| self.is_abandoned() && terms.dead.contains(&owner);
+        // A guess reaches further owners only after its leader has accepted.
+        let is_passed_over =
+            |owner| self.is_abandoned() && owner != terms.me && !self.witnesses.contains(&owner);
         let holders =
             terms.goal.targets.iter().filter(|it| !phase.missed.contains(it) && !is_passed_over(**it));
         let count = if mutant::active("void_every_failed_round") { 0 } else { holders.count() };
@@ -214,6 +229,7 @@ impl Round {
 
     /// What to do now. Nothing follows [`Step::Retry`] and [`Step::End`].
     pub(super) fn next(&mut self, now: Duration) -> Option<Step> {
+        self.phase.is_lingering = false;
         if now >= self.phase.wake {
             self.phase.is_silent = true;
             self.phase.wake = self.terms.wake(now);
@@ -231,7 +247,16 @@ impl Round {
 
     /// When it has a step although nobody answers.
     pub(super) fn wake(&self) -> Option<Duration> {
-        (!matches!(self.stage, Stage::Run(_))).then_some(self.phase.wake)
+        let Phase { wake, courtesy, is_lingering, .. } = self.phase;
+        (!matches!(self.stage, Stage::Run(_))).then_some(if is_lingering { wake.min(courtesy) } else { wake })
+    }
+
+    /// Whether it has its quorum, and waits for an origin that is not prompt.
+    pub(super) fn lingers_for_origin(&self) -> bool {
+        let Self { terms, phase, .. } = self;
+        let holds_up =
+            |owner| terms.origins.contains(owner) && (phase.is_silent || terms.slow.contains(owner));
+        phase.is_lingering && phase.awaited.iter().any(holds_up)
     }
 
     /// Whether it could ask further owners in place of those that it waits for.
@@ -398,9 +423,9 @@ impl Round {
         };
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
         let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
-        let needs_all = terms.asks_all || lacks_key;
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || needs_all;
+        let asks_all =
+            phase.is_silent || phase.is_hedged || !repeats.is_empty() || terms.asks_all || lacks_key;
         let is_possible = evidence.suffices(&phase.awaited);
         if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
         {
@@ -410,15 +435,24 @@ impl Round {
             let (is_over, why) = (!is_possible || phase.is_lost() || now >= terms.deadline, phase.setback);
             return is_over.then(|| self.end(Err(why)));
         }
-        let may_find =
-            lacks_key && now < phase.search && phase.awaited.iter().any(|it| !terms.dead.contains(it));
-        if may_find
+        let seeks = lacks_key && now < phase.search && (0..evidence.keys.len()).any(|it| evidence.seeks(it));
+        let mut sought = Owners::new();
+        sought.extend(phase.awaited.iter().copied().filter(|it| seeks && !terms.dead.contains(it)));
+        // The promise of a prompt owner comes sooner than another round would.
+        let is_prompt = |owner: &u16| !terms.slow.contains(owner) && sought.contains(owner);
+        let is_silent = phase.is_silent;
+        if (terms.insists && !sought.is_empty())
             || phase.waits_for(now, |owner| {
-                is_in_doubt || terms.origins.contains(owner) || (needs_all && !terms.dead.contains(owner))
+                let is_needed = is_in_doubt || (terms.asks_all && !terms.dead.contains(owner));
+                terms.origins.contains(owner)
+                    || (is_needed && !terms.tardy.contains(owner))
+                    || (!is_silent && is_prompt(owner))
             })
         {
             return None;
         }
+        let unheard = (!sought.is_empty())
+            .then(|| Box::new(Unheard { owners: sought, until: phase.search, held_until: phase.courtesy }));
         let Stage::Prepare(prepare, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {
             return None;
         };
@@ -431,7 +465,7 @@ impl Round {
                 return self.fetch(now);
             }
         }
-        Some(Step::Run(evidence))
+        Some(Step::Run(evidence, unheard))
     }
 
     fn fetch(&mut self, now: Duration) -> Option<Step> {
@@ -448,6 +482,7 @@ impl Round {
         let has_witness = !phase.accepted.is_empty();
         let asks_more = !has_witness && (phase.awaited.is_empty() || phase.is_silent || phase.is_hedged);
         if let Some(owner) = phase.ask_if(|owner| asks_more || terms.origins.contains(&owner)) {
+            self.witnesses.push(owner);
             return Some(Step::Send(owner, Message::Guess(guess.clone())));
         }
         if has_witness && phase.waits_for(now, |owner| terms.origins.contains(owner)) {
@@ -516,7 +551,8 @@ impl Round {
         // On the bulk stream it would be overtaken by whatever tells other clients of it.
         let is_large = accept_bytes(offer.sent()) > limits::BULK_BYTES;
         if phase.waits_for(now, |owner| {
-            terms.origins.contains(owner) || (is_large && !terms.dead.contains(owner))
+            terms.origins.contains(owner)
+                || (is_large && !terms.dead.contains(owner) && !terms.tardy.contains(owner))
         }) {
             return None;
         }

@@ -39,6 +39,9 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         origins: origins.into(),
         dead: Owners::new(),
         slow: Owners::new(),
+        tardy: Owners::new(),
+        insists: false,
+        began: Duration::ZERO,
         given_up_at: None,
         unlikely: Owners::new(),
         is_at_one: false,
@@ -71,6 +74,22 @@ fn after_transaction(state: TransactionState) -> Promise {
     Promise { transaction: Some((Tag::FIRST, state)), ..promise() }
 }
 
+fn evidence(terms: &Terms, own: Promise) -> Evidence {
+    Evidence {
+        ballot: BALLOT,
+        keys: Default::default(),
+        goal: terms.goal.clone(),
+        promises: [(A, own)].into(),
+        writers: Default::default(),
+        has_regions: false,
+        owners: 3,
+        may_have_evicted: false,
+        must_hold: None,
+        void: Vec::new(),
+        findings: Vec::new(),
+    }
+}
+
 impl Play {
     fn two_phases() -> Self {
         Self::among(3, promise(), deletion)
@@ -78,18 +97,7 @@ impl Play {
 
     fn among(owners: u16, own: Promise, run: Run) -> Self {
         let terms = terms(owners, &[]);
-        let evidence = Evidence {
-            ballot: BALLOT,
-            keys: Default::default(),
-            goal: terms.goal.clone(),
-            promises: [(A, own)].into(),
-            writers: Default::default(),
-            has_regions: false,
-            owners: 3,
-            may_have_evicted: false,
-            must_hold: None,
-            void: Vec::new(),
-        };
+        let evidence = evidence(&terms, own);
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }
 
@@ -109,7 +117,7 @@ impl Play {
             let is_last = matches!(step, Step::Retry | Step::End(_));
             match step {
                 Step::Send(A, Message::Accept(_)) => self.0.hear(A, ACCEPTED, self.1),
-                Step::Run(_) => self.0.propose(self.2(), self.1),
+                Step::Run(..) => self.0.propose(self.2(), self.1),
                 _ => {}
             }
             let name = |owner| char::from(b'A' + owner as u8);
@@ -120,7 +128,10 @@ impl Play {
                     format!("stage {}", name(owner))
                 }
                 Step::Send(owner, Message::Accept(_)) => format!("accept {}", name(owner)),
-                Step::Run(_) => "run".into(),
+                Step::Run(_, None) => "run".into(),
+                Step::Run(_, Some(unheard)) => {
+                    format!("run without {}", String::from_iter(unheard.owners.iter().copied().map(name)))
+                }
                 Step::Retry => "retry".into(),
                 Step::End(Ok(_)) => "decided".into(),
                 Step::End(Err(failure)) => {
@@ -343,14 +354,61 @@ fn a_failed_round_counts_every_owner_that_may_have_accepted_it() {
         assert_eq!(play.hear(B, FENCED), "Interrupted, maybe: true");
         assert_eq!(play.0.possible_holders(), Some(holders));
     }
-    // The other witness may hold a guess, unless it is dead.
-    for (dead, holders) in [(&[C][..], 1), (&[], 2)] {
+    // The other witness may hold a guess only if it was asked.
+    for (is_hedged, holders) in [(false, 1), (true, 2)] {
         let mut play = Play::guess(&[]);
-        play.0.terms.dead = dead.into();
         play.steps();
+        if is_hedged {
+            assert_eq!(play.wait(), "guess C");
+        }
         play.0.hear(B, ACCEPTED, play.1);
         assert!(matches!(play.0.next(play.1), Some(Step::Send(A, _))));
         assert_eq!(play.hear(A, FENCED), "Interrupted, maybe: true");
         assert_eq!(play.0.possible_holders(), Some(holders));
     }
+}
+
+/// A round of a leader that evicts, and lacks the key. B and C are asked.
+fn lacking_a_key(terms: Terms) -> Play {
+    let evidence = Evidence {
+        keys: [Key::new("k").unwrap()].into(),
+        may_have_evicted: true,
+        ..evidence(&terms, miss())
+    };
+    let mut play =
+        Play(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, deletion);
+    assert_eq!(play.steps(), "prepare B; prepare C");
+    play
+}
+
+fn miss() -> Promise {
+    Promise { copies: vec![None], ..promise() }
+}
+
+#[test]
+fn a_round_that_lacks_a_key_waits_only_for_a_prompt_owner() {
+    let (missed, without_c) =
+        (|| Ok(RoundAnswer::Promise(miss())), "run without C; accept A; accept B; accept C");
+    let mut play = lacking_a_key(terms(3, &[]));
+    assert_eq!(play.hear(B, missed()), "");
+    assert_eq!(play.hear(C, missed()), "run; accept A; accept B; accept C");
+
+    let mut play = lacking_a_key(terms(3, &[]));
+    assert_eq!(play.hear(B, missed()), "");
+    assert_eq!(play.wait(), without_c);
+
+    let slow = Terms { slow: [C][..].into(), ..terms(3, &[]) };
+    assert_eq!(lacking_a_key(slow.clone()).hear(B, missed()), without_c);
+    assert_eq!(lacking_a_key(Terms { insists: true, ..slow }).hear(B, missed()), "");
+}
+
+#[test]
+fn a_round_waits_for_an_origin_for_half_of_an_attempt() {
+    let mut play = Play::guess(&[C, B]);
+    play.steps();
+    assert_eq!(play.hear(C, ACCEPTED), "");
+    while play.wait().is_empty() {
+        assert!(play.0.lingers_for_origin());
+    }
+    assert_eq!(play.1, super::patience::hold(play.0.terms.deadline));
 }

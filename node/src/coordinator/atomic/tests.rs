@@ -102,6 +102,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
         may_have_evicted: false,
         must_hold: None,
         void: Vec::new(),
+        findings: Vec::new(),
     }
 }
 
@@ -497,4 +498,34 @@ fn a_deletion_outranks_a_settled_value_that_only_an_owner_outside_the_round_hold
     let made = round(&[empty(), empty()], &[operation(1, Program::on(key("a"), "GETDEL", []))]);
     assert_eq!(made.decisions.to_vec(), [Decision::Done(Output::Nil)]);
     assert!(made.edits[0].1.value().is_none() && made.edits[0].1 > plain(FLOOR, "kept"));
+}
+
+/// The evidence of a round after a search, in which the third owner has made this promise.
+fn after_search(late: Option<Promise>, promises: &[Promise]) -> Evidence {
+    let evicting = |promises: &[Promise]| Evidence { may_have_evicted: true, ..evidence(promises) };
+    let mut search = evicting(&[empty(), empty()]);
+    assert!(search.seeks(0));
+    late.into_iter().for_each(|promise| search.add(2, promise));
+    Evidence { findings: vec![search.about(&[0]).finding(0).unwrap()], ..evicting(promises) }
+}
+
+#[test]
+fn a_finding_ends_the_search_for_its_key_until_that_changes() {
+    let state = |evidence: Evidence| (evidence.seeks(0), evidence.may_be_elsewhere(0), evidence.seeks(1));
+    assert_eq!(state(after_search(Some(empty()), &[empty(), empty()])), (false, false, true));
+    assert_eq!(state(after_search(None, &[empty(), empty()])), (false, true, true));
+    let evicted = but(holding(&plain(90, "1")), |copy| (copy.is_evicted, copy.value) = (true, None));
+    assert_eq!(state(after_search(Some(empty()), &[empty(), evicted])), (true, true, true));
+}
+
+#[test]
+fn an_edit_builds_on_what_a_search_has_found_unless_a_quorum_has_something_newer() {
+    let answer = |late, promises: &[Promise], operation| {
+        propose(&after_search(Some(late), promises), &[operation], calm(), |_| None).decisions[0].clone()
+    };
+    let (done, nothing) = (|count| Decision::Done(Output::Integer(count)), [empty(), empty()]);
+    assert_eq!(answer(holding(&plain(5, "41")), &nothing, add(1)), done(42));
+    assert_eq!(answer(holding(&plain(5, "41")), &[empty(), holding(&plain(90, "1"))], add(1)), done(2));
+    // The slow owner alone has the result of the first attempt.
+    assert_eq!(answer(with_receipt(holding(&edit(5, 60, "7")), &["a"]), &nothing, repeat(add(1))), done(7));
 }

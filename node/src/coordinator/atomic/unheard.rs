@@ -51,16 +51,21 @@ impl Leader {
         owner: u16,
         promise: &Promise,
     ) -> bool {
-        let is_doubted = |key, copy: &KeyCopy| {
-            !copy.is_evicted
-                && self.replicas.local.doubts_value(
-                    |it| *it == view.member(owner).node_id,
-                    (vnode, key),
-                    &copy.version,
-                )
-        };
+        let is_doubted = |key, copy| self.doubts_copy(view, (vnode, key), owner, copy);
         keys.iter()
             .zip(&promise.copies)
             .any(|(key, copy)| copy.as_ref().is_some_and(|copy| is_doubted(key, copy)))
+    }
+
+    /// Whether this node keeps a doubt about the `copy` that `owner` has of a key.
+    pub(super) fn doubts_copy(
+        &self,
+        view: &ClusterView,
+        key: (Vnode, &Key),
+        owner: u16,
+        copy: &KeyCopy,
+    ) -> bool {
+        !copy.is_evicted
+            && self.replicas.local.doubts_value(|it| *it == view.member(owner).node_id, key, &copy.version)
     }
 }

@@ -61,7 +61,12 @@ impl Round {
                 unreachable!("a guess has no other stage, and only shares with edits join a round with edits")
             }
         };
-        Self { decided, has_edited: self.has_edited, ..Self::at(terms, stage, self.phase.clone(), self.kind) }
+        Self {
+            decided,
+            has_edited: self.has_edited,
+            witnesses: self.witnesses.clone(),
+            ..Self::at(terms, stage, self.phase.clone(), self.kind)
+        }
     }
 }
 
