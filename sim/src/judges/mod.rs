@@ -16,6 +16,7 @@ pub(crate) mod honesty;
 pub(crate) mod losses;
 mod observers;
 pub(crate) mod progress;
+mod promptness;
 pub(crate) mod queues;
 pub(crate) mod regions;
 pub(crate) mod service;
@@ -52,6 +53,7 @@ const JUDGES: &[(Judge, usize)] = &[
     (availability::check_rebuilds, 1),
     (honesty::check, 2),
     (honesty::check_standstills, 1),
+    (promptness::check, 2),
     (queues::check, 6),
     (regions::check, 7),
     (tracking::check, 1),
@@ -75,6 +77,12 @@ pub(crate) enum Event {
     OwnEdit(Option<Output>),
     /// A read at ONE, and whether such reads have made its key popular before.
     Popular(elements::Answer, bool),
+    /// An edit beside a slow owner.
+    Crowd {
+        via: usize,
+        /// Prompt owners hold its key, and know which one is slow.
+        is_bystander: bool,
+    },
     Missed(losses::Miss),
     Lost {
         loss: Loss,

@@ -60,7 +60,8 @@ drawn! {
         Change, Split, Deaths, Restarts, CrashLoop, Undialable, Rollback, Clones, Neighbours, LostZone, DeadPair, SplitPair,
         Outage, OutagesInTurn, RestartWhenFull, LeaveWhenFull, ChangeOfCopies, UnevenMemory, SoleCopies, Refetch, Forgetting,
         BriefOutage, Blackout, Standstill, RegionTrouble, GatewayStarts, GatewayApart, Throttle, Absence, Roll, OrderlyChange;
-        Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop, ListingDuringRefetch
+        Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop, ListingDuringRefetch,
+        Laggard
     }
 }
 

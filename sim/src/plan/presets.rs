@@ -114,6 +114,13 @@ impl Plan {
         let evicts = [DeathOfTheReader, LateRefetch, ListingDuringRefetch].contains(&episode);
         plan.shape.policy = Some(if evicts { "lru" } else { "noeviction" });
         (plan.shape.grace, plan.shape.accept_loss, plan.shape.redelivers) = (Some(3 * SECOND), true, true);
+        if episode == Laggard {
+            let nodes = if plan.options.seed.is_multiple_of(2) { 5 } else { 3 };
+            let skews = vec![Skew::default(); nodes];
+            plan.options = Options { nodes, replicas: nodes, skews, ..plan.options }.with_defaults();
+            (plan.shape.policy, plan.shape.grace, plan.shape.accept_loss) =
+                (Some("volatile-lru"), None, false);
+        }
         plan
     }
 

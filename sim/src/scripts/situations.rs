@@ -18,6 +18,8 @@ pub(super) const SCRIPTS: &[Script] = &[
         .playing(Play::Episode(Episode::ListingDuringRefetch)),
     script("room-after-a-pass", &["forget_declined_keys"]).playing(Play::Episode(Episode::RoomAgain)),
     script("death-after-a-pop", &[]).playing(Play::Episode(Episode::DeathAfterPop)),
+    script("edits-beside-a-slow-owner", &["search_holds_up_vnode", "search_finds_nothing"])
+        .playing(Play::Episode(Episode::Laggard)),
     // Node 3 answers nobody while it joins, for longer than the others wait for it.
     script("newcomer-that-is-silent", &[])
         .on(|options| Options { rebuild_patience: Duration::from_secs(1), ..with_a_gateway(options) })

@@ -9,6 +9,7 @@ use crate::{
 };
 use rand::{RngExt as _, seq::SliceRandom as _};
 use shoal_membership::hooks::{self, Quirk};
+use shoal_proto::types::Key;
 use std::time::Duration;
 
 /// How often the operator asks for a number of copies. They go one by one, and a change that finds no room is undone once.
@@ -222,19 +223,23 @@ impl Stage<'_> {
     async fn evict_beside(&mut self, keeper: usize) {
         self.work([Work::Cache(120), Work::Populate]).await;
         self.world.await_settled_writes().await;
+        self.forget_beside(keeper, &Vec::from_iter(self.clients.evictable()));
+    }
+
+    pub(super) fn forget_beside(&self, keeper: usize, keys: &[Key]) {
         self.world.journal.note(&format!("all nodes but {keeper} evict the settled keys"));
         let cluster = &self.world.cluster;
         let others =
             cluster.running().filter(|(node, _)| *node != keeper).map(|(node, it)| (node, it.local()));
         for (node, local) in others.filter(|(_, it)| it.store.stats().evictions > 0) {
-            for key in self.clients.evictable() {
+            for key in keys {
                 if let Some(vnode) = local.cluster.view().vnode_of(key.as_bytes())
-                    && let Some(held) = local.store.peek(vnode, &key, local.now()).map(|entry| entry.rank())
+                    && let Some(held) = local.store.peek(vnode, key, local.now()).map(|entry| entry.rank())
                     && !held.dead
                     && Some(held.stamp()) <= local.store.watermarks(vnode).settled
                 {
-                    cluster.note_eviction(node, &key, held);
-                    local.store.forget(vnode, &key, held.tag);
+                    cluster.note_eviction(node, key, held);
+                    local.store.forget(vnode, key, held.tag);
                 }
             }
         }
