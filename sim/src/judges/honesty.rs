@@ -3,7 +3,7 @@
 //! While the checks of a node say that all keys have a quorum, a request at QUORUM through it succeeds. Only the failure detector
 //! gets time, after a node has fallen silent. The stop of a node that has called itself safe to stop is no fault.
 
-use super::{Event, Run, elements::Call};
+use super::{Event, Run};
 use crate::{
     evidence::Incident,
     fault::FaultKind::{BreakStreams, GossipCut, Loss},
@@ -24,13 +24,14 @@ pub(crate) const EXEMPT: Duration = Duration::from_millis(5_500);
 /// The share of those requests that succeeds even while messages are slow or lost, which no check sees.
 const FLOOR: f64 = 0.7;
 
+/// What a client makes of a broken connection. No reply of a node ends so.
+const BROKEN: [&str; 2] = ["connection refused", "connection reset"];
+
 pub(super) fn check(run: &Run) -> Vec<Violation> {
     let mut outages = run.outages();
     outages.retain(|it| it.kind.takes_nodes_out() || matches!(it.kind, Loss | BreakStreams | GossipCut));
     let mut promised = Vec::from_iter(events!(run, Event::Session(it) => it));
-    promised.retain(|(call, it)| {
-        it.had_quorum == [true; 2] && it.call != Call::List && !run.is_out_of_memory(call)
-    });
+    promised.retain(|(call, it)| it.had_quorum == [true; 2] && !run.is_out_of_memory(call));
     let copies = if run.plan.episodes.contains(&ChangeOfCopies) { 1 } else { run.plan.options.replicas };
     let is_excused = |call: &Entry, via: usize| {
         let goes_on = |it: &&Incident| it.from <= call.to && call.from < it.to.plus(EXEMPT);
@@ -40,7 +41,8 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
         let is_unforeseen = faults().any(|it| run.evidence.incidents.contains(it))
             && (out.contains(&via) || 2 * out.len() >= copies);
         // In the simulator a lost packet breaks the client's connection, which no check sees.
-        let is_dropped = run.plan.options.weather.loss_percent > 0 && !call.text.contains("QUORUM");
+        let is_dropped =
+            run.plan.options.weather.loss_percent > 0 && BROKEN.iter().any(|it| call.text.ends_with(it));
         let is_overtaken = call.text.contains("was flushed past") && run.flushes()(call.from, call.to);
         is_unforeseen || is_dropped || is_overtaken || faults().any(|it| call.from < it.from.plus(EXEMPT))
     };

@@ -14,11 +14,13 @@ use crate::{invariants::Violation, plan::Episode, timeline::Entry};
 
 pub(super) fn check(run: &Run) -> Vec<Violation> {
     let (plan, is_flushed) = (run.plan, run.flushes());
-    // The exceptions: two absent owners, another region, and a release that keeps no doubts.
-    let stays_gone = plan.options.replicas <= 3
-        && !plan.episodes.contains(&Episode::ChangeOfCopies)
-        && plan.shape.regions.is_empty()
-        && plan.options.old_nodes.is_empty();
+    let may_have_many_owners = plan.options.replicas > 3 || plan.episodes.contains(&Episode::ChangeOfCopies);
+    // The exceptions that the manual makes for a miss.
+    let removes_nothing = |it: &Command| {
+        let is_given_up = it.asks_former_owners && !it.is_calm && !it.is_single_slot;
+        let may_lack_two = it.call == Call::List && may_have_many_owners && !it.is_calm;
+        is_given_up || may_lack_two || !plan.shape.regions.is_empty()
+    };
     let check_key = |calls: Vec<(&Entry, &Command, bool)>| {
         let (mut was_everywhere, mut gone_since) = (false, None::<&Entry>);
         for (entry, command, is_lost) in calls {
@@ -47,11 +49,10 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
             match call {
                 Call::Read if has_missed => {}
                 Call::List | Call::Touch if has_missed => {
-                    gone_since =
-                        gone_since.or((was_everywhere && !command.asks_former_owners).then_some(entry))
+                    gone_since = gone_since.or((was_everywhere && !removes_nothing(command)).then_some(entry))
                 }
                 Call::Read | Call::List | Call::Touch => {
-                    if let Some(since) = gone_since.take().filter(|_| *is_calm && stays_gone) {
+                    if let Some(since) = gone_since.take().filter(|_| *is_calm) {
                         let what = format!("the key is back\n  {}", since.text);
                         return Some(run.blame("missing keys stay gone", &what, entry, None));
                     }

@@ -66,7 +66,12 @@ fn a_listing_leaves_out_only_what_no_owner_holds_or_will_show() {
     };
     assert_eq!(after(|it| it.was_held = true, |_| ()), "sole copies count");
     assert_eq!(after(|_| (), |_| ()), "missing keys stay gone");
-    assert_eq!(after(|it| it.asks_former_owners = true, |_| ()), "");
+    assert_eq!(after(|it| (it.asks_former_owners, it.is_calm) = (true, false), |_| ()), "");
+    assert_eq!(
+        after(|it| it.asks_former_owners = true, |_| ()),
+        "missing keys stay gone",
+        "it has left in order"
+    );
     assert_eq!(after(|_| (), |it| it.is_calm = false), "");
 }
 
