@@ -1,7 +1,8 @@
 //! Keeps the node's copy of the cluster's time: asks the members for theirs, and follows what is judged of the answers.
 //!
 //! Once a second each node asks the members for their time (`ReadClock`). A reading counts as taken half-way between question
-//! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count. The node approaches the median
+//! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count, and `readings` takes the
+//! delay of load out of the others. The node approaches the median
 //! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as in a virtual machine that was paused, it sets its time
 //! at once. A large cluster is `asked` no more often than a small one.
 //!
@@ -125,7 +126,8 @@ impl Timekeeper {
         readings: &mut Readings,
     ) -> usize {
         let known = self.time().is_trusted();
-        readings.forget(self.time().monotonic());
+        let is_member = |node: &NodeId| view.record().is_some_and(|it| it.index_of(node).is_some());
+        readings.forget(self.time().monotonic(), known, is_member);
         let (few, jury) = (asked::few(view, known, poll), asked::jury(view, known, poll));
         let heard = self.hear(view, &few, known, readings).await;
         let samples = Vec::from_iter(heard.iter().map(|reading| reading.sample));
@@ -135,7 +137,7 @@ impl Timekeeper {
         }
         if !known && !few.is_empty() {
             // Any member that knows the time will do, also one of an earlier poll.
-            let mut knowing = readings.of(named(view, &jury));
+            let mut knowing = readings.of(named(view, &jury), None);
             knowing.retain(|reading| reading.sample.trusted);
             if !knowing.is_empty() {
                 self.follow(view, knowing, jury.len(), waited, readings);
@@ -150,7 +152,7 @@ impl Timekeeper {
         jury.len()
     }
 
-    /// Asks `members`, and returns the best that each has said of late.
+    /// Asks `members`, and returns what the best answer of each proves.
     async fn hear(
         &self,
         view: &Arc<ClusterView>,
@@ -164,7 +166,7 @@ impl Timekeeper {
                 readings.hear(&view.member(reading.sample.member).node_id, reading);
             }
         }
-        readings.of(named(view, members))
+        readings.of(named(view, members), self.time().ahead_us())
     }
 
     /// Sets the time by what was `heard` of so many members as were `asked`.

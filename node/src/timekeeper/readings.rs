@@ -1,6 +1,10 @@
 //! Pure: what members' answers say of their clocks, and how much of it to believe.
+//!
+//! Load delays either the question or the answer, and nobody knows which. So a node that knows the time believes only the part of an
+//! offset that the delay beyond the quickest round trip cannot explain, like the huff-n'-puff filter of NTP. A slow answer then moves no
+//! clock that is right, however long the load lasts, and still moves one that has drifted or leapt.
 
-use shoal_membership::cluster_time::Sample;
+use shoal_membership::cluster_time::{DISAGREEMENT, Sample};
 use shoal_proto::types::{ClockReading, NodeId, UnixMillis};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,6 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const DRIFT: u32 = 100;
 /// An older reading says nothing.
 const OLDEST: Duration = Duration::from_secs(10);
+/// Fewer answers of a member may all have come during one burst.
+const ENOUGH_ANSWERS: u32 = 30;
 
 /// What a member's clock read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,12 +51,32 @@ impl Reading {
         let apart = Duration::from_micros(self.sample.ahead_us.abs_diff(older.sample.ahead_us));
         self.sample.trusted != older.sample.trusted || doubt <= known || apart > doubt + known
     }
+
+    /// What it proves to a node whose time is `own_ahead_us`, if a round trip without load takes `quickest`.
+    fn proven(&self, own_ahead_us: i64, quickest: Duration) -> Sample {
+        let Sample { ahead_us, trusted, .. } = self.sample;
+        // A clock that has leapt is no guide.
+        if !trusted || u128::from(ahead_us.abs_diff(own_ahead_us)) > DISAGREEMENT.as_micros() {
+            return self.sample;
+        }
+        let delay_us = (self.took.saturating_sub(quickest) / 2).as_micros() as i64;
+        Sample { ahead_us: own_ahead_us.clamp(ahead_us - delay_us, ahead_us + delay_us), ..self.sample }
+    }
+}
+
+/// The round trips to one member.
+#[derive(Debug)]
+struct RoundTrips {
+    /// It never ages, or lasting load would pass for the length of the way.
+    quickest: Duration,
+    count: u32,
 }
 
 /// The best that was heard from each member of late.
 #[derive(Debug, Default)]
 pub(super) struct Readings {
     best: BTreeMap<NodeId, Reading>,
+    round_trips: BTreeMap<NodeId, RoundTrips>,
     /// When somebody first told the cluster's time.
     heard_of: Option<Duration>,
 }
@@ -62,24 +88,38 @@ impl Readings {
         if reading.sample.trusted {
             self.heard_of.get_or_insert(now);
         }
+        let trips =
+            self.round_trips.entry(from.clone()).or_insert(RoundTrips { quickest: reading.took, count: 0 });
+        (trips.quickest, trips.count) = (trips.quickest.min(reading.took), trips.count.saturating_add(1));
         if self.best.get(from).is_none_or(|older| reading.outdoes(older, now)) {
             self.best.insert(from.clone(), reading);
         }
     }
 
-    /// Forgets what is too old to go by, and wall clocks, which may be set at any time.
-    pub(super) fn forget(&mut self, now: Duration) {
+    /// Begins a poll. Once the time is `known`, the node's own clock stands for all earlier readings. Until then it forgets what is too
+    /// old to go by, and wall clocks, which may be set at any time.
+    pub(super) fn forget(&mut self, now: Duration, known: bool, is_member: impl Fn(&NodeId) -> bool) {
         let is_good =
             |reading: &Reading| reading.sample.trusted && now.saturating_sub(reading.received) <= OLDEST;
-        self.best.retain(|_, reading| is_good(reading));
+        self.best.retain(|_, reading| !known && is_good(reading));
+        self.round_trips.retain(|node, _| is_member(node));
     }
 
-    /// What was heard from these members.
-    pub(super) fn of<'a>(&self, members: impl Iterator<Item = (u16, &'a NodeId)>) -> Vec<Reading> {
-        let known = members.filter_map(|(member, node)| Some((member, *self.best.get(node)?)));
-        known
-            .map(|(member, reading)| Reading { sample: Sample { member, ..reading.sample }, ..reading })
-            .collect()
+    /// What was heard from these members, and what it proves to a node that has a time.
+    pub(super) fn of<'a>(
+        &self,
+        members: impl Iterator<Item = (u16, &'a NodeId)>,
+        own_ahead_us: Option<i64>,
+    ) -> Vec<Reading> {
+        let of_all = self.round_trips.values().map(|it| it.quickest).min().unwrap_or_default();
+        let heard = members.filter_map(|(member, node)| {
+            let reading = self.best.get(node)?;
+            let trips = self.round_trips.get(node).filter(|it| it.count >= ENOUGH_ANSWERS);
+            let quickest = trips.map_or(of_all, |it| it.quickest);
+            let sample = own_ahead_us.map_or(reading.sample, |own| reading.proven(own, quickest));
+            Some(Reading { sample: Sample { member, ..sample }, ..*reading })
+        });
+        heard.collect()
     }
 
     /// Those of `heard` that a node may begin with which knows no time yet. `None` while something better may come: until
@@ -153,7 +193,7 @@ mod tests {
                     readings.hear(&members[usize::from(answer.sample.member) - 1], answer);
                     (now, quickest) = (answer.received, quickest.min(answer.took));
                 }
-                let all = readings.of((1..).zip(&members));
+                let all = readings.of((1..).zip(&members), None);
                 if let Some(good) = readings.to_begin_with(all, now) {
                     let Judgement::Adopt(ahead_us) = standing(&samples(&good), None) else { panic!("{good:?}") };
                     let error = Duration::from_micros(ahead_us.abs_diff(EPOCH_US));
@@ -167,33 +207,86 @@ mod tests {
             prop_assert!(false, "it never begins");
         }
 
-        /// A node whose time is right keeps it when answers come late for seconds.
         #[test]
-        fn late_answers_do_not_lead_a_good_clock_astray(
-            late in proptest::collection::vec([(0u64..450, 0u64..450), (0u64..450, 0u64..450)], 1..6)
+        fn late_answers_never_move_a_clock_that_is_right(
+            calm in 1..40usize, late in proptest::collection::vec(arb_poll(), 1..100)
         ) {
-            let members = [1, 2].map(name);
-            let (mut readings, mut clock) = (Readings::default(), Slew::new(Duration::ZERO, EPOCH_US));
-            let prompt = [(0, 1), (1, 0)];
-            for (second, ways) in (0..).zip(std::iter::once(prompt).chain(late)) {
-                let sent = Duration::from_secs(second);
-                readings.forget(sent);
-                let mut answers = [0, 1].map(|i| {
-                    let (there, back) = ways[i];
-                    heard(i as u16 + 1, sent, (Duration::from_millis(there), Duration::from_millis(back)))
-                });
-                answers.sort_by_key(|answer| answer.received);
-                let now = answers[1].received;
-                for answer in answers {
-                    readings.hear(&members[usize::from(answer.sample.member) - 1], answer);
-                }
-                let all = samples(&readings.of((1..).zip(&members)));
-                let Judgement::Slew(error_us) = standing(&all, Some(clock.ahead_us(now))) else { panic!("{all:?}") };
-                clock = clock.corrected(now, error_us);
-                let off = Duration::from_micros(clock.ahead_us(sent + Duration::from_secs(1)).abs_diff(EPOCH_US));
-                prop_assert!(off <= PRECISE + now / DRIFT, "{off:?} off after {second} s");
+            let mut node = Follower::new(0);
+            for ways in std::iter::repeat_n(PROMPT, calm).chain(late) {
+                prop_assert!(node.poll(ways).abs() <= 1);
             }
         }
+
+        #[test]
+        fn a_clock_that_drifts_stays_within_a_round_trip_under_load_and_is_exact_after_it(
+            drift_ppm in -20_000..20_000i64,
+            late in proptest::collection::vec([(50..5_000u64, 50..5_000u64), (50..5_000u64, 50..5_000u64)], 1..100),
+        ) {
+            let mut node = Follower::new(drift_ppm);
+            node.poll(PROMPT);
+            for ways in late {
+                let ways = ways.map(|(there, back)| (Duration::from_micros(there), Duration::from_micros(back)));
+                prop_assert!(node.poll(ways).abs() <= 10_000);
+            }
+            prop_assert!(node.poll(PROMPT).abs() <= 1);
+        }
+    }
+
+    const PROMPT: [(Duration, Duration); 2] = [(Duration::from_micros(50), Duration::from_micros(50)); 2];
+
+    /// A node that knows the time, and polls two members that agree.
+    struct Follower {
+        readings: Readings,
+        clock: Slew,
+        seconds: i64,
+        /// What the members gain on its monotonic clock between two polls.
+        drift_us: i64,
+    }
+
+    impl Follower {
+        fn new(drift_us: i64) -> Self {
+            Self {
+                readings: Readings::default(),
+                clock: Slew::new(Duration::ZERO, EPOCH_US),
+                seconds: 0,
+                drift_us,
+            }
+        }
+
+        /// Returns by how many microseconds it is ahead once it has followed the answers.
+        fn poll(&mut self, ways: [(Duration, Duration); 2]) -> i64 {
+            let (members, sent) = ([1, 2].map(name), Duration::from_secs(self.seconds as u64));
+            let gained_us = self.seconds * self.drift_us;
+            self.seconds += 1;
+            self.readings.forget(sent, true, |_| true);
+            for (member, ways) in (1..).zip(ways) {
+                let mut answer = heard(member, sent, ways);
+                answer.sample.ahead_us += gained_us;
+                self.readings.hear(&name(member), answer);
+            }
+            let own = Some(self.clock.ahead_us(sent));
+            let all = samples(&self.readings.of((1..).zip(&members), own));
+            self.clock = match standing(&all, own) {
+                Judgement::Slew(error_us) => self.clock.corrected(sent, error_us),
+                Judgement::Step(ahead_us) => Slew::new(sent, ahead_us),
+                other => panic!("{other:?}"),
+            };
+            self.clock.ahead_us(sent + Duration::from_secs(1)) - EPOCH_US - gained_us
+        }
+    }
+
+    #[test]
+    fn slow_answers_set_a_clock_that_has_stood_still() {
+        let mut node = Follower::new(600_000);
+        node.poll(PROMPT);
+        assert_eq!(node.poll([(Duration::from_millis(200), Duration::from_millis(200)); 2]), 0);
+    }
+
+    #[test]
+    fn a_long_way_is_no_load() {
+        let (mut node, far) = (Follower::new(100), (Duration::from_millis(2), Duration::from_millis(2)));
+        let errors = Vec::from_iter((0..ENOUGH_ANSWERS).map(|_| node.poll([PROMPT[0], far])));
+        assert_eq!(errors.last(), Some(&0), "{errors:?}");
     }
 
     #[test]
@@ -209,7 +302,7 @@ mod tests {
     fn a_clock_that_was_set_is_believed_at_once_and_an_old_reading_and_a_wall_clock_forgotten() {
         let (node, mut readings) = (name(1), Readings::default());
         let ahead_us = |readings: &Readings| {
-            readings.of([(1, &node)].into_iter()).first().map(|reading| reading.sample.ahead_us)
+            readings.of([(1, &node)].into_iter(), None).first().map(|reading| reading.sample.ahead_us)
         };
         let (sent, way) = (Duration::from_secs(1), Duration::from_millis(20));
         readings.hear(&node, heard(1, sent, (Duration::ZERO, Duration::ZERO)));
@@ -218,12 +311,12 @@ mod tests {
         let set = Reading::new(1, told(90_000_000, true), sent, sent + way).unwrap();
         readings.hear(&node, set);
         assert_eq!(ahead_us(&readings), Some(88_990_000));
-        readings.forget(sent + OLDEST);
+        readings.forget(sent + OLDEST, false, |_| true);
         assert!(ahead_us(&readings).is_some());
-        readings.forget(sent + way + OLDEST + way);
+        readings.forget(sent + way + OLDEST + way, false, |_| true);
         assert_eq!(ahead_us(&readings), None);
         readings.hear(&node, Reading::new(1, told(90_000_000, false), sent, sent + way).unwrap());
-        readings.forget(sent + way);
+        readings.forget(sent + way, false, |_| true);
         assert_eq!(ahead_us(&readings), None);
     }
 }
