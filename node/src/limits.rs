@@ -54,7 +54,7 @@ pub(crate) const fn is_large_cluster(members: usize) -> bool {
     members > FEW_PEERS + 1
 }
 
-pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
+pub(crate) use shoal_store::limits::{GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};
 
 /// Plain reads and writes that a core may have under way at other nodes after a rest: those of one whole pipeline.
 pub(crate) const INITIAL_WINDOW: usize = RESP_BATCH;
@@ -514,6 +514,10 @@ pub const FLUSH_PAGE_BYTES: usize = 32 * 1024;
 pub const FLUSH_PAGE_ENTRIES: usize = 128;
 /// How long a flush may take unless it says otherwise: every member writes to its disk three times.
 pub const FLUSH_PATIENCE: Duration = Duration::from_secs(5);
+/// An owner slows writers down once guarded tombstones take this part of its memory.
+pub(crate) const BACKPRESSURE_AT_SHARE: f64 = 0.2;
+/// Each coordinator may then write at the rate that would use up the room for them in this time.
+pub(crate) const BACKPRESSURE_SPAN: Duration = Duration::from_secs(2);
 /// Flushes that one node coordinates at once.
 pub const FLUSHES: usize = 16;
 

@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "Unsettled tombstones take the memory of values on {{ $labels.instance }}"
           description: >-
-            From 10 on, or sooner if no value can be evicted, the node refuses writes above ONE. Bring absent members back, remove
+            The node slows writes above ONE down, or refuses them while an owner is absent. Bring absent members back, remove
             them, or add memory.
 
       - alert: ShoalNodeNotReady

@@ -23,6 +23,8 @@ pub const PROTOCOL_HIGHEST: u32 = 6;
 const UPGRADE_THROUGH: &str = "0.1.3";
 /// The first protocol whose streams remember scripts, and whose edits in place have compact patches.
 pub(crate) const PROTOCOL_OF_SCRIPTS: u32 = 5;
+/// The first protocol whose owners settle parts of a step, and whose coordinators slow writers down for them.
+pub(crate) const PROTOCOL_OF_BACKPRESSURE: u32 = 6;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

@@ -276,7 +276,14 @@ mod tests {
                 rng,
             );
             let stamp = view.stamp(vnode).unwrap();
-            let group = &Group { owners: vec![0, 1, 2], stamp, vnodes: vec![vnode], settles: true };
+            let group = &Group {
+                owners: vec![0, 1, 2],
+                stamp,
+                vnodes: vec![vnode],
+                settles: true,
+                splits_steps: true,
+                bound: Tag::FIRST,
+            };
             Bringing { settle, view, group, vnode }
                 .mend(None, doubt.patterns[0].vnodes[0].1.through)
                 .await

@@ -23,7 +23,8 @@
 //!
 //! A pass needs owners with the same fence, rebuilt, without flushed versions, and with the cluster's time. Others take over
 //! from the first living owner when the vnode falls behind. The bound is the end of the last `settle_step` that is older than the
-//! request timeout plus 1.5 s, when no request below it is under way.
+//! request timeout plus 1.5 s, when no request below it is under way. While tombstones fill up, it is the end of the last quarter
+//! of a step, unless an owner runs protocol 5 or there are other regions. If that is not soon enough, `backpressure` slows writers down.
 //!
 //! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next pass.
 //! - **Mend.** Owners list hashes and versions (`List`). The driver fetches what an owner lacks (`Fetch`) and writes it there
@@ -33,6 +34,7 @@
 //!
 //! Released names call a pass a round: the message [`Round`], the limits `ROUND_*` that it uses, and the metrics `shoal_rounds_*`.
 
+mod backpressure;
 mod bring;
 pub mod decide;
 pub mod mend;
@@ -50,7 +52,7 @@ use futures::{StreamExt as _, stream};
 use rand::{RngExt, rngs::StdRng};
 use shoal_membership::{Cluster, ClusterView, LogGate, cluster_time, hooks::sometimes};
 use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Round, RoundAction, RoundState, Tag, Vnode};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -62,6 +64,8 @@ const SKEW: Duration = cluster_time::DISAGREEMENT;
 const LOOKS: u32 = 4;
 /// The same while tombstones fill up.
 const HURRIED_LOOKS: u32 = 20;
+/// A hurried owner drives in place of the first one once it is so many looks behind.
+const HURRIED_PATIENCE: u32 = 6;
 
 /// The driver of the passes of one node.
 pub struct AntiEntropy {
@@ -95,6 +99,10 @@ struct Group {
     vnodes: Vec<Vnode>,
     /// No owner that counts is missing.
     settles: bool,
+    /// All owners can settle a part of a step.
+    splits_steps: bool,
+    /// Up to where their pass goes.
+    bound: Tag,
 }
 
 impl AntiEntropy {
@@ -129,20 +137,22 @@ impl AntiEntropy {
 
     /// Drives passes until shutdown.
     pub async fn run(mut self, shutdown: CancellationToken) {
+        let (replicas, live, step) = (self.replicas.clone(), self.live.clone(), self.bucket);
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            never = backpressure::apply(&replicas, &live, step) => match never {},
+            never = self.take_turns() => match never {},
+        }
+    }
+
+    async fn take_turns(&mut self) -> Infallible {
         loop {
             let looks = if self.is_hurried() { HURRIED_LOOKS } else { LOOKS };
             // Not all nodes at the same moment.
             let pause = (self.bucket / looks).mul_f64(self.rng.random_range(0.75..1.25));
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
-            }
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                () = self.turn() => {}
-            }
+            tokio::time::sleep(pause).await;
+            self.turn().await;
         }
     }
 
@@ -158,19 +168,23 @@ impl AntiEntropy {
         let view = self.cluster.view();
         let now = self.replicas.local.now();
         let horizon = decide::horizon(now, self.live.request_timeout(), SKEW + MARGIN);
-        let Some(bound) = self.replicas.local.store.last_closed(horizon) else { return };
         let store = &self.replicas.local.store;
+        let Some(bounds) = store.last_closed(horizon).zip(store.last_closed_part(horizon)) else { return };
         if store.is_crowded() && self.complaints.pass(Instant::now()).is_some() {
             let stats = store.stats();
             let bytes = stats.marker_bytes + stats.ghost_bytes;
-            tracing::warn!(bytes, "unsettled tombstones take the memory of values: is an owner away?");
+            tracing::warn!(
+                bytes,
+                "unsettled tombstones take the memory of values: an owner is away, or writes come faster than they settle"
+            );
         }
         // The others may have left this node behind because only it can open links.
         let me = self.cluster.me();
         let has_returned =
             me.ready && std::mem::replace(&mut self.generation, me.generation) != me.generation;
         self.window = PageWindow::new();
-        for group in self.due(&view, bound, has_returned) {
+        for group in self.due(&view, bounds, has_returned) {
+            let bound = group.bound;
             for vnodes in group.vnodes.chunks(limits::ROUND_VNODES) {
                 let agreed = self.mend(&view, &group, vnodes, bound).await.unwrap_or_default();
                 if group.settles {
@@ -182,10 +196,13 @@ impl AntiEntropy {
         }
     }
 
-    /// The vnodes whose turn it is, by those of their owners that can be asked.
-    fn due(&self, view: &ClusterView, bound: Tag, drives_all: bool) -> Vec<Group> {
+    /// The vnodes whose turn it is, by those of their owners that can be asked. A pass goes to the end of a `step`, or of a `part` of one.
+    fn due(&self, view: &Arc<ClusterView>, (step, part): (Tag, Tag), drives_all: bool) -> Vec<Group> {
         let (local, is_hurried) = (&self.replicas.local, self.is_hurried());
         let mut groups: BTreeMap<_, Vec<Vnode>> = BTreeMap::new();
+        let splits_steps = Vec::from_iter((0..view.members().len() as u16).map(|member| {
+            !local.store.has_regions() && knows_backpressure(&self.replicas, view, member) == Some(true)
+        }));
         for vnode in view.my_vnodes() {
             // New owners would have to agree on what they are still being told.
             if view.is_changing(vnode) || local.vnodes.trust(vnode) != Trust::Ready {
@@ -195,6 +212,8 @@ impl AntiEntropy {
             let counted = view.owners(vnode).iter().copied().filter(|owner| !view.member(*owner).left_behind);
             let (owners, away): (Vec<u16>, Vec<u16>) =
                 counted.partition(|owner| self.replicas.can_ask(view, *owner));
+            let splits_steps = owners.iter().all(|owner| splits_steps[usize::from(*owner)]);
+            let bound = if is_hurried && splits_steps && away.is_empty() { part } else { step };
             let settles =
                 away.is_empty() && local.repair_source().covers_left_behind(view, vnode, Some(bound));
             let place =
@@ -205,15 +224,20 @@ impl AntiEntropy {
                 .settled
                 .max(self.mended.get(&vnode).copied().filter(|_| !settles));
             let behind = decide::behind(reached, bound, self.started.elapsed());
+            let patience =
+                if splits_steps { self.bucket / HURRIED_LOOKS * HURRIED_PATIENCE } else { self.bucket };
             let is_due =
-                decide::is_due(place, behind, self.bucket) || (settles && is_hurried && behind > self.bucket);
+                decide::is_due(place, behind, self.bucket) || (settles && is_hurried && behind > patience);
             if is_due && (settles || owners.len() > 1) {
-                groups.entry((view.owners(vnode), owners, settles)).or_default().push(vnode);
+                groups
+                    .entry((view.owners(vnode), owners, settles, splits_steps, bound))
+                    .or_default()
+                    .push(vnode);
             }
         }
-        let each = groups.into_iter().filter_map(|((_, owners, settles), vnodes)| {
+        let each = groups.into_iter().filter_map(|((_, owners, settles, splits_steps, bound), vnodes)| {
             let stamp = view.stamp(*vnodes.first()?)?;
-            Some(Group { owners, stamp, vnodes, settles })
+            Some(Group { owners, stamp, vnodes, settles, splits_steps, bound })
         });
         each.collect()
     }
@@ -235,6 +259,12 @@ impl AntiEntropy {
             let states: Vec<RoundState> = sealed.iter().map(|of_owner| of_owner[place]).collect();
             match decide::compare(&states) {
                 Comparison::Same => agreed.push(*vnode),
+                // An owner that was downgraded has rounded that watermark down, and can never reach it.
+                Comparison::Lagging(settled)
+                    if !group.splits_steps && self.replicas.local.store.splits_step(settled) =>
+                {
+                    differing.push((*vnode, Some(settled)));
+                }
                 Comparison::Lagging(settled) => lagging.entry(settled).or_default().push(*vnode),
                 Comparison::Different => {
                     sometimes("round found owners to differ");
@@ -310,4 +340,12 @@ impl AntiEntropy {
             self.replicas.ask_each_until(view, Some(&group.stamp), questions, (deadline, until)).await;
         answers.into_iter().map(|answer| answer?.ok()).collect()
     }
+}
+
+/// Whether `member` settles parts of a step and slows writers down. `None` if there is no link to it.
+fn knows_backpressure(replicas: &Replicas, view: &Arc<ClusterView>, member: u16) -> Option<bool> {
+    if view.my_index() == Some(member) {
+        return Some(true);
+    }
+    replicas.peers.links_of(view).to(member).map(|links| links.of(Vnode(0)).knows_backpressure())
 }

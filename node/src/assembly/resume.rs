@@ -55,7 +55,7 @@ pub(super) fn resume(
     };
     let regions = options.regions.as_ref().map(RegionConfig::ids).unwrap_or_default();
     let new_store = || {
-        let store = Store::with_policy(store_config, config.settle_step, live.memory_policy());
+        let store = Store::with_divided_steps(store_config, config.settle_step, live.memory_policy());
         store.set_compression(live.compression());
         store.with_regions(&regions).with_flash(options.flash.clone())
     };

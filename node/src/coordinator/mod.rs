@@ -9,6 +9,7 @@
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
 //! - `admission` tells frontends how many requests they may start, and how much memory they may hold.
+//! - `backpressure` slows writers down to the rate at which their tombstones settle.
 //! - `late_owners` tells reads and rounds which owners to pass over.
 //! - `suspects` names the owners behind an error or a delay.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
@@ -23,6 +24,7 @@ mod activity;
 mod admission;
 mod api;
 mod atomic;
+mod backpressure;
 mod budget;
 mod confirm;
 mod cross_slot;

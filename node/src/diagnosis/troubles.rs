@@ -43,10 +43,14 @@ pub(crate) struct Readings {
     pub(crate) other_ring: Option<(String, Duration)>,
     pub(crate) misses_members: bool,
     pub(crate) tombstone_pressure: f64,
+    /// It has asked the coordinators to slow guarded writes down.
+    pub(crate) limits_writes: bool,
     pub(crate) hot_keys: u64,
     /// The last home without which it has reported a miss.
     pub(crate) late_home: Option<String>,
 }
+
+const WRITE_LESS: &str = "Keys expire, are deleted or are evicted faster than owners settle them: add memory, or write them at ONE";
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -161,7 +165,13 @@ impl Readings {
         }
         let remedy = "Bring absent members back, remove them, or add memory";
         if self.tombstone_pressure > 1.0 {
-            found.add(Kind::TombstonePressure, "keeps unsettled tombstones in the place of values", remedy);
+            let problem = "keeps unsettled tombstones in the place of values";
+            let (problem, remedy) = match (self.misses_members, self.limits_writes) {
+                (_, true) => (format!("{problem}, and slows writers down"), WRITE_LESS),
+                (true, false) => (format!("{problem} while a member is down"), remedy),
+                (false, false) => (format!("{problem}, although all members are up"), WRITE_LESS),
+            };
+            found.add(Kind::TombstonePressure, problem, remedy);
         }
         if self.ten_minutes.dropped_tombstones > 0 && self.misses_members {
             let problem =

@@ -106,6 +106,10 @@ impl NodeFacts {
             regions,
             misses_members: cluster.view().members().iter().any(|member| !member.live),
             tombstone_pressure: local.store.guarded_pressure(),
+            limits_writes: local
+                .vnodes
+                .write_limits
+                .is_set_by(cluster.view().me(), tokio::time::Instant::now()),
             hot_keys: hot.count(),
             late_home: local.vnodes.misses.without_home().1.map(|node| node.to_string()),
             ..Readings::default()

@@ -190,6 +190,12 @@ impl LocalReplica {
             Request::Vouch(call) => Reply::Vouch(
                 call.values.iter().map(|(key, revision)| self.vouches_for(*key, *revision)).collect(),
             ),
+            Request::LimitWrites(call) => {
+                if self.cluster.glance().record().is_some_and(|it| it.index_of(&call.owner).is_some()) {
+                    self.vnodes.write_limits.set(&call.owner, call.bytes_per_second, Instant::now());
+                }
+                Reply::LimitWrites(())
+            }
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
             Request::GetBequest(call) => Reply::GetBequest(

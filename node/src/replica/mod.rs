@@ -17,6 +17,7 @@
 //! `owners` says which owners keep a key in a full cache, and which are asked first.
 //! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
 //! `lag` knows where this node's copy may lack an edit that it has coordinated, and `misses` where a second owner could have what it lacks.
+//! `write_limits` knows how fast crowded owners take guarded writes.
 //! `doubts` keeps what owners have to learn of the requests that went on without them.
 
 mod absentees;
@@ -54,6 +55,7 @@ pub mod stamp;
 mod starts;
 mod transfer;
 mod vnodes;
+mod write_limits;
 
 pub(crate) use crate::store::{Found, Recency, Role};
 pub(crate) use batch::{OnFlash, Wanted};

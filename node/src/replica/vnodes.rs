@@ -38,6 +38,7 @@ pub struct VnodeStates {
     pub(crate) lag: Lag,
     pub(crate) misses: Misses,
     pub(crate) losses: super::losses::Losses,
+    pub(crate) write_limits: super::write_limits::WriteLimits,
     is_stopping: AtomicBool,
 }
 
@@ -53,6 +54,7 @@ impl VnodeStates {
         Self {
             lanes: Lanes::new(lanes),
             losses: Default::default(),
+            write_limits: Default::default(),
             lag: Lag::new(vnodes),
             misses: Misses::new(vnodes),
             is_stopping: AtomicBool::new(false),

@@ -11,7 +11,7 @@ use crate::{
     watermarks::Marks,
 };
 use shoal_membership::hooks::CopyReports;
-use shoal_proto::types::{Key, Tag, UnixMillis, Vnode, WriterId};
+use shoal_proto::types::{Key, Tag, UnixMillis, Vnode};
 use std::sync::{
     OnceLock,
     atomic::{AtomicBool, AtomicIsize, Ordering::Relaxed},
@@ -29,6 +29,8 @@ pub(crate) struct Agreement {
     pub(crate) retention: OnceLock<regions::Retention>,
     /// The shards whose guarded tombstones exceed their room.
     crowded_shards: AtomicIsize,
+    /// See [`Store::set_backpressure`].
+    has_backpressure: AtomicBool,
     /// The shards whose locks have reached their share.
     shards_full_of_locks: AtomicIsize,
     pub(crate) doubts: Doubts,
@@ -50,6 +52,7 @@ impl Agreement {
             occupancy: Occupancy::new(vnodes, shard_bits),
             retention: OnceLock::new(),
             crowded_shards,
+            has_backpressure: false.into(),
             shards_full_of_locks,
             doubts,
             evicts_shared_keys,
@@ -73,6 +76,10 @@ impl Agreement {
     #[inline]
     pub(crate) fn note_shared_eviction(&self) {
         raise(&self.evicts_shared_keys);
+    }
+
+    pub(crate) fn has_backpressure(&self) -> bool {
+        self.has_backpressure.load(Relaxed)
     }
 
     /// Counts a shard that has run out of room for locks, or has some again.
@@ -196,9 +203,19 @@ impl Store {
     /// The last change tag of the last bucket that is over at `now`. A pass of anti-entropy can go up to it.
     #[must_use]
     pub fn last_closed(&self, now: UnixMillis) -> Option<Tag> {
-        let bucket = self.agreement.digests.bucket();
-        let first = Tag::from_bits(Tag::first_tick(now) << WriterId::BITS)?;
-        bucket.last_closed(Tag::from_bits(first.to_bits() - 1)?).map(|closed| bucket.end(closed))
+        self.agreement.digests.step().last_end(now)
+    }
+
+    /// As [`Self::last_closed`], but it may lie within a [divided](Self::with_divided_steps) step.
+    #[doc(hidden)]
+    pub fn last_closed_part(&self, now: UnixMillis) -> Option<Tag> {
+        self.agreement.digests.bucket().last_end(now)
+    }
+
+    /// Whether `through` ends a part of a step, and not the whole step.
+    #[doc(hidden)]
+    pub fn splits_step(&self, through: Tag) -> bool {
+        self.agreement.digests.bucket().ends_at(through) && !self.agreement.digests.step().ends_at(through)
     }
 
     /// One sum for each non-empty bucket of `vnode` that is not settled, the oldest first. An eviction record counts like
@@ -262,6 +279,21 @@ impl Store {
     #[inline]
     pub fn is_crowded(&self) -> bool {
         self.agreement.crowded_shards.load(Relaxed) > 0
+    }
+
+    /// The part of the memory that guarded tombstones take, in the shard where it is highest.
+    #[doc(hidden)]
+    pub fn guarded_share(&self) -> f64 {
+        self.guarded_pressure() * self.tombstone_share
+    }
+
+    /// Tells whether writers are slowed down to the rate at which tombstones settle. Those that are already under way may then displace
+    /// all values before one is refused.
+    #[doc(hidden)]
+    pub fn set_backpressure(&self, is_applied: bool) {
+        if self.agreement.has_backpressure() != is_applied {
+            self.agreement.has_backpressure.store(is_applied, Relaxed);
+        }
     }
 
     /// Whether the leader of a round has room to remember an edit of `key` until that is settled.

@@ -8,7 +8,7 @@
 //! of all older ones.
 //!
 //! A sum covers the hash of each key and its version. A seed in the ring record, which clients never see, makes key hashes
-//! equal on all nodes. A bucket spans 10 s by default, and the newest eight are separate.
+//! equal on all nodes. A bucket spans a quarter of a settle step, and the newest sixteen are separate.
 
 use super::record::Fields;
 use parking_lot::Mutex;
@@ -17,7 +17,10 @@ use shoal_proto::types::{Tag, UnixMillis, Version, Vnode, WriterId};
 use std::{sync::OnceLock, time::Duration};
 
 /// Buckets kept of each vnode.
-const BUCKETS: usize = 8;
+const BUCKETS: usize = 16;
+/// A node divides each settle step into so many buckets, so that it can settle sooner when tombstones fill up.
+const PARTS: u64 = 4;
+const LINE_BYTES: usize = 64;
 
 /// The sum over a vnode's entries in a span of change tags. The span begins where the previous one ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +52,11 @@ impl Bucket {
         Self { millis: if millis == 0 { 1 } else { millis } }
     }
 
+    /// Buckets that end wherever this one does, and in between.
+    pub(super) fn divided(self) -> Self {
+        if self.millis.is_multiple_of(PARTS) { Self { millis: self.millis / PARTS } } else { self }
+    }
+
     pub(super) fn length(&self) -> Duration {
         Duration::from_millis(self.millis)
     }
@@ -69,21 +77,33 @@ impl Bucket {
         let bucket = self.of(through);
         if self.end(bucket) <= through { Some(bucket) } else { bucket.checked_sub(1) }
     }
+
+    /// The last change tag of the last bucket that is over at `now`.
+    pub(super) fn last_end(&self, now: UnixMillis) -> Option<Tag> {
+        let first = Tag::from_bits(Tag::first_tick(now) << WriterId::BITS)?;
+        self.last_closed(Tag::from_bits(first.to_bits() - 1)?).map(|closed| self.end(closed))
+    }
+
+    pub(super) fn ends_at(&self, change_tag: Tag) -> bool {
+        self.end(self.of(change_tag)) == change_tag
+    }
 }
 
 /// The digests of all vnodes.
 pub(super) struct Digests {
     bucket: Bucket,
+    /// A whole number of buckets. Other regions and owners of protocol 5 know no finer division.
+    step: Bucket,
     /// Each lock is held for a few instructions, under that of a shard.
     vnodes: Box<[Aligned]>,
     /// The same sums for other regions, kept until these have received them.
     pub(super) unreleased: OnceLock<Box<Self>>,
 }
 
-/// Starts a cache line, which then has the lock, the bounds and the first buckets: all that most writes touch. The byte marks its last line.
+/// Starts a cache line, which then has the lock, the bounds and the first buckets: all that most writes touch. The bytes mark its first and last line.
 #[derive(Default)]
 #[repr(C, align(64))]
-struct Aligned(Mutex<Sums>, [u8; 1]);
+struct Aligned([u8; 1], Mutex<Sums>, [u8; 1]);
 
 /// Sums of the buckets from `first` on, in their order. The first has everything older as well, from `floor` on: what is
 /// older still is settled.
@@ -105,13 +125,23 @@ impl Digests {
     pub(super) fn new(vnodes: u16, bucket: Bucket) -> Self {
         Self {
             bucket,
+            step: bucket,
             vnodes: (0..vnodes).map(|_| Aligned::default()).collect(),
             unreleased: OnceLock::new(),
         }
     }
 
+    /// Empty digests with several buckets in each step.
+    pub(super) fn divided(vnodes: u16, step: Bucket) -> Self {
+        Self { step, ..Self::new(vnodes, step.divided()) }
+    }
+
     pub(super) fn bucket(&self) -> &Bucket {
         &self.bucket
+    }
+
+    pub(super) fn step(&self) -> &Bucket {
+        &self.step
     }
 
     /// The bytes that the digests take.
@@ -123,9 +153,11 @@ impl Digests {
     #[inline]
     pub(super) fn prefetch(&self, vnode: Vnode) {
         prefetch_index(&self.vnodes, usize::from(vnode.0));
-        // In a vnode that has not settled lately, the newest sums lie at the end.
+        // The newest sum lies in the second line for most of a step, and at the end in a vnode that has not settled lately.
         if let Some(aligned) = self.vnodes.get(usize::from(vnode.0)) {
-            prefetch_index(aligned.1.as_slice(), 0);
+            // The index only makes an address, which is never read.
+            prefetch_index(aligned.0.as_slice(), LINE_BYTES);
+            prefetch_index(aligned.2.as_slice(), 0);
         }
     }
 
@@ -146,7 +178,7 @@ impl Digests {
             unreleased.replace(hash, before.map(exported).as_ref(), after.map(exported).as_ref());
         }
         let Some(vnode) = before.or(after).map(|held| held.vnode) else { return };
-        let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) else { return };
+        let Some(Aligned(_, sums, _)) = self.vnodes.get(usize::from(vnode.0)) else { return };
         let of = |held: &Fields| {
             let version = held.rank();
             (self.bucket.of(version.stamp()), of_version(hash, &version))
@@ -169,7 +201,7 @@ impl Digests {
 
     /// Everything up to the end of the bucket is settled, and not compared any more.
     pub(super) fn settle(&self, vnode: Vnode, bucket: u64) {
-        if let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(_, sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
             sums.lock().settle(bucket);
         }
     }
@@ -177,14 +209,14 @@ impl Digests {
     /// Forgets all that was counted.
     pub(super) fn reset(&self, vnode: Vnode) {
         self.unreleased.get().into_iter().for_each(|unreleased| unreleased.reset(vnode));
-        if let Some(Aligned(sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(_, sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
             *sums.lock() = Sums::default();
         }
     }
 
     /// The digests of a vnode, without empty buckets.
     pub(super) fn of(&self, vnode: Vnode) -> Vec<Digest> {
-        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.0.lock()) else {
+        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.1.lock()) else {
             return Vec::new();
         };
         let each = (sums.first..).zip(sums.sums).filter(|(_, sum)| *sum != Sum::default());
@@ -194,7 +226,7 @@ impl Digests {
 
     /// Whether change tags up to `through` have other sums than later ones. They do not once the oldest sum ends later.
     pub(super) fn separates(&self, vnode: Vnode, through: Tag) -> bool {
-        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.0.lock()) else {
+        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.1.lock()) else {
             return true;
         };
         let is_merged = sums.floor < sums.first && sums.sums[0] != Sum::default();
@@ -334,8 +366,8 @@ mod tests {
             }
             // Each keeps its own newest buckets; beyond the older one's first they add up to the same, unless one has
             // left behind what the other has not.
-            let firsts = digests.each_ref().map(|digests| digests.vnodes[0].0.lock().first);
-            let floors = digests.each_ref().map(|digests| digests.vnodes[0].0.lock().floor);
+            let firsts = digests.each_ref().map(|digests| digests.vnodes[0].1.lock().first);
+            let floors = digests.each_ref().map(|digests| digests.vnodes[0].1.lock().floor);
             if floors[0] == floors[1] && firsts.iter().all(|first| *first <= compared) {
                 prop_assert_eq!(through(&digests[0], compared), through(&digests[1], compared));
             }

@@ -241,6 +241,16 @@ impl Store {
     /// The same with `policy` in the place of that of `config`.
     #[doc(hidden)]
     pub fn with_policy(config: StoreConfig, bucket: Duration, policy: MemoryPolicy) -> Self {
+        Self::with_digests(config, Digests::new(config.vnodes, Bucket::new(bucket)), policy)
+    }
+
+    /// An empty store that can also settle up to a quarter of a `step`.
+    #[doc(hidden)]
+    pub fn with_divided_steps(config: StoreConfig, step: Duration, policy: MemoryPolicy) -> Self {
+        Self::with_digests(config, Digests::divided(config.vnodes, Bucket::new(step)), policy)
+    }
+
+    fn with_digests(config: StoreConfig, digests: Digests, policy: MemoryPolicy) -> Self {
         let StoreConfig {
             max_bytes,
             vnodes,
@@ -250,7 +260,6 @@ impl Store {
             ..
         } = config;
         let count = shard_count(max_bytes);
-        let digests = Digests::new(vnodes, Bucket::new(bucket));
         let agreement = Arc::new(Agreement::new(vnodes, count.ilog2(), digests));
         let shared_bytes = agreement.marks.bytes() + agreement.digests.bytes() + agreement.occupancy.bytes();
         let common_bytes = shared_bytes / count + Totals::SHARD_BYTES;

@@ -51,8 +51,8 @@ pub(crate) const READ_TIMES_PER_VALUE: u64 = 64;
 pub(crate) const READ_TIMES_PART: u64 = 64;
 /// Owners settle as soon as they can once guarded tombstones take this part of their room.
 pub const HURRY_AT_PRESSURE: f64 = 0.5;
-/// Once they take this part of a shard, it refuses guarded writes of further keys...
-pub(crate) const GUARDED_PERCENT_FOR_VALUES: u64 = 50;
+/// Once they take this part of a shard, it refuses guarded writes of further keys, unless writers are slowed down...
+pub const GUARDED_PERCENT_FOR_VALUES: u64 = 50;
 /// ...but deletions only from here on: a refused invalidation does more harm.
 pub(crate) const GUARDED_PERCENT_FOR_DELETIONS: u64 = 75;
 /// The span of change tags that one digest covers.

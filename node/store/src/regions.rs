@@ -50,7 +50,7 @@ impl Agreement {
     /// Notes that a tombstone or an eviction record is dropped for lack of room.
     pub(super) fn note_drop(&self, held: &Fields) {
         let Some(mut marks) = self.region_marks(held.vnode) else { return };
-        let (version, step) = (held.rank(), self.digests.bucket().length());
+        let (version, step) = (held.rank(), self.digests.step().length());
         // A busy cache drops eviction records all the time. While comparisons keep up, copies have done their work.
         let is_cut_off =
             marks.released.zip(self.marks.settled(held.vnode)).is_some_and(|(released, settled)| {
@@ -79,7 +79,7 @@ impl Store {
             let vnodes = (0..self.layout.vnodes).map(|_| Mutex::new(blank.clone())).collect();
             let Agreement { digests, retention, .. } = &*self.agreement;
             retention.get_or_init(|| Retention { blank, vnodes });
-            digests.unreleased.get_or_init(|| Box::new(Digests::new(self.layout.vnodes, *digests.bucket())));
+            digests.unreleased.get_or_init(|| Box::new(Digests::new(self.layout.vnodes, *digests.step())));
         }
         self
     }
@@ -112,7 +112,7 @@ impl Store {
         marks.regions.retain(|region, _| retention.blank.regions.contains_key(region));
         let acknowledged = marks.regions.values().map(|progress| progress.acknowledged).min().flatten();
         marks.released = marks.released.max(acknowledged);
-        let bucket = marks.released.and_then(|released| digests.bucket().last_closed(released));
+        let bucket = marks.released.and_then(|released| digests.step().last_closed(released));
         drop(marks);
         if let Some((unreleased, bucket)) = digests.unreleased.get().zip(bucket) {
             unreleased.settle(vnode, bucket);
@@ -130,7 +130,7 @@ impl Store {
             return settled;
         }
         // Whole buckets, because every rise of the floor costs a round.
-        let bucket = self.agreement.digests.bucket();
+        let bucket = self.agreement.digests.step();
         settled.min(received.max(marks.forgotten().map(|tag| bucket.end(bucket.of(tag)))))
     }
 

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     ReplicaError, ReplicaRequest,
     batch::{Action, Op},
-    handshake::PROTOCOL_OF_SCRIPTS,
+    handshake::{PROTOCOL_OF_BACKPRESSURE, PROTOCOL_OF_SCRIPTS},
     limits, payload_bytes,
 };
 use std::{
@@ -152,6 +152,12 @@ impl Link {
     #[must_use]
     pub fn takes_compact_patches(&self) -> bool {
         self.protocol() >= Some(PROTOCOL_OF_SCRIPTS)
+    }
+
+    /// Whether its peer settles parts of a step, and slows its writers down when it is asked to.
+    #[must_use]
+    pub fn knows_backpressure(&self) -> bool {
+        self.protocol() >= Some(PROTOCOL_OF_BACKPRESSURE)
     }
 
     /// Adds `op` to the batch that leaves once the tasks of this turn have run. Its answer comes to `awaited` under `label`.

@@ -145,6 +145,7 @@ fn samples() -> Vec<(Request, Reply)> {
             Reply::GetDoubtPage(page),
         ),
         (SeesAbsent { owner: owner() }.into(), Reply::SeesAbsent(true)),
+        (LimitWrites { owner: owner(), bytes_per_second: 9 }.into(), Reply::LimitWrites(())),
         (list(), Reply::ListKeys(Listing::Page(keys, Gaps { evicted: true, declined: false }))),
         (list(), Reply::ListKeys(Listing::Untrusted(Vnode(7)))),
         (list(), Reply::ListKeys(Listing::Unanswered)),

@@ -57,9 +57,15 @@ impl Coordinator {
                     }
                 },
                 Some((place, result)) = further.next() => results[place] = result,
-                else => return results,
+                else => break,
             }
         }
+        if self.has_backpressure()
+            && let Some(wait) = self.charge_edits(requests.iter().map(|it| (&*it.program, &it.options)))
+        {
+            wait.await;
+        }
+        results
     }
 
     /// Performs edits at ONE in one batch.

@@ -78,7 +78,10 @@ impl Coordinator {
         is_at_one: bool,
         now: UnixMillis,
     ) -> InPlace {
-        if self.gate.delays(call) || number.is_some_and(|it| self.check_not_ahead(it.issued).is_err()) {
+        if self.gate.delays(call)
+            || self.has_backpressure()
+            || number.is_some_and(|it| self.check_not_ahead(it.issued).is_err())
+        {
             return None;
         }
         let decision = self.leader.try_edit(Edit { call, number, is_at_one, origin: None }, now)?;

@@ -142,7 +142,12 @@ impl Coordinator {
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
-        self.perform_after(None, keyspace, program, number, options).await
+        let wait = self.has_backpressure().then(|| self.charge_edits([(&*program, options)])).flatten();
+        let performed = self.perform_after(None, keyspace, program, number, options).await;
+        if let Some(wait) = wait {
+            wait.await;
+        }
+        performed
     }
 
     /// The same after its `first` attempt, if there was one.

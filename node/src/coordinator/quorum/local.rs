@@ -212,7 +212,7 @@ impl Coordinator {
         let operation = if expiry.is_some() { Operation::Expire } else { Operation::Delete };
         let level = options.consistency.unwrap_or_else(|| self.level_by(&view, operation, key.as_bytes()));
         let written = match expiry {
-            _ if !self.writes_alone(place, key, level, options) => None,
+            _ if !self.writes_alone(place, key, level, options) || self.has_backpressure() => None,
             None => self.write_new(place, key, level, options, now, Entry::tombstone),
             Some(expiry) => self.expire_here(
                 place,

@@ -50,6 +50,8 @@ impl RepairSource<'_> {
             _ if action != RoundAction::Compare && self.vnodes.is_unchecked(vnode) => refused,
             // Nobody may seal the time to come: every write would be refused until then.
             RoundAction::Seal if through.millis() > self.local.now() => refused,
+            // Regions compare whole steps. The driver may not have been given its regions yet.
+            RoundAction::Seal if self.store.has_regions() && self.store.splits_step(through) => refused,
             RoundAction::Seal if !self.covers_left_behind(&self.cluster.glance(), vnode, Some(through)) => {
                 refused
             }

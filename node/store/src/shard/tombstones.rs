@@ -2,7 +2,8 @@
 //!
 //! A version is *guarded* if it is a deletion, an edit, a change of expiry or a write at a quorum, or has replaced one that was not
 //! settled. An owner that has missed it would bring the older value back, so its tombstone or eviction record stays until it is
-//! settled. Beyond their room, guarded ones displace values. Then the shard refuses writes that would add more.
+//! settled. Beyond their room, guarded ones displace values. Then the node slows writers down, or, if it cannot settle, the shard
+//! refuses writes that would add more.
 //!
 //! All others stay only while there is room. So a cache that is written at ONE keeps its memory for values.
 //!
@@ -11,7 +12,7 @@
 //!
 //! **Rejected:** guarding every write, which lowers the hit ratio of a busy cache and stops it while a member is down.
 //!
-//! **Cost:** writes above `ONE` can displace values, and be refused under every policy.
+//! **Cost:** writes above `ONE` can displace values, and be slowed down or refused under every policy.
 //!
 //! Unguarded ones come from plain writes at `ONE` and from sole owners. The oldest goes first, and `markers_dropped` and
 //! `ghosts_dropped` count them.
@@ -19,7 +20,7 @@
 use super::*;
 use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};
 
-/// The pause between two passes, as a part of the length of a bucket.
+/// The pause between two passes, as a part of a settle step.
 const PASSES: u32 = 2;
 /// The same under pressure.
 const HURRIED_PASSES: u32 = 20;
@@ -115,8 +116,9 @@ impl Shard {
 
     fn can_guard_another(&self, has_value: bool) -> bool {
         let percent = if has_value { GUARDED_PERCENT_FOR_VALUES } else { GUARDED_PERCENT_FOR_DELETIONS };
-        self.entries.sum(GUARDED).bytes * 100 < (self.limits.bytes - self.limits.lent) * percent
-            && self.overdraft() < self.reserve() / 2
+        let has_room =
+            self.entries.sum(GUARDED).bytes * 100 < (self.limits.bytes - self.limits.lent) * percent;
+        (has_room || self.agreement.has_backpressure()) && self.overdraft() < self.reserve() / 2
     }
 
     /// The used part of the room for tombstones and eviction records.
@@ -222,7 +224,7 @@ impl Shard {
 
     fn pause_of_passes(&self) -> Duration {
         let passes = if self.guarded_pressure() < HURRY_AT_PRESSURE { PASSES } else { HURRIED_PASSES };
-        self.agreement.digests.bucket().length() / passes
+        self.agreement.digests.step().length() / passes
     }
 
     /// A pass begins only when more has been settled.

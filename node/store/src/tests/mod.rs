@@ -27,7 +27,7 @@ use shoal_proto::types::{
 const NOW: UnixMillis = UnixMillis(1_000_000);
 const HERE: Vnode = Vnode(0);
 const LIFE: Duration = Duration::from_secs(60);
-const BUCKET: Duration = Duration::from_secs(3);
+const BUCKET: Duration = Duration::from_millis(1_500);
 const BUCKET_OF: Bucket = Bucket::new(BUCKET);
 /// The charge for the tombstone of a key of one byte.
 const CHARGE: u64 = 32;

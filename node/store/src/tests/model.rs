@@ -4,7 +4,7 @@ use super::*;
 use std::collections::BTreeMap;
 
 /// Buckets that are kept apart.
-const BUCKETS: u64 = 8;
+const BUCKETS: u64 = 16;
 
 /// The store's contract, without the choice of victims.
 #[derive(Default)]

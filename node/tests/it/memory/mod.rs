@@ -1,5 +1,6 @@
 //! Full nodes: eviction, quotas, flash and the size of the process.
 
+mod backpressure;
 mod doubts;
 mod eviction;
 mod flash;

@@ -2,7 +2,7 @@
 //!
 //! In a batch it has no number and leaves no receipt, so it is never repeated: without an answer it fails with `maybe`. It gets a
 //! number and takes the way of other atomic operations if the leader declines it, has stalled, is not ready or is about to stop.
-//! So does a long script, because that way it travels only once.
+//! So does a long script, because that way it travels only once. So does every edit under backpressure, because its answer has to wait.
 
 use super::{Batch, Driver, Found, Job, Name, Payload, Span, Stage};
 use crate::{
@@ -69,7 +69,9 @@ impl Driver<'_, '_> {
     pub(super) fn edit(&mut self, call: &Call) {
         let (view, now) = (self.view(), self.batch.now.millis());
         match view.leader(self.request.vnode).filter(|leader| Some(*leader) != view.my_index()) {
-            Some(_) if shoal_peer::has_long_script(call) => self.perform(call.shared()),
+            Some(_) if shoal_peer::has_long_script(call) || self.batch.coordinator.has_backpressure() => {
+                self.perform(call.shared())
+            }
             Some(leader) => {
                 self.enter(Stage::Busy);
                 let Some(program) = self.ask_leader(leader, call) else { return self.perform(call.shared()) };

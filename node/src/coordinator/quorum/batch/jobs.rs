@@ -496,7 +496,7 @@ impl Driver<'_, '_> {
         let mut outcome =
             coordinator.conclude_write(key, change, outcome, self.write_level(), self.batch.now.millis());
         outcome.degraded = history.is_degraded;
-        self.end(Stage::Written(Written { outcome, existed }));
+        self.end_write(Written { outcome, existed });
     }
 }
 

@@ -1,6 +1,6 @@
 //! Drives the [`Write`] of a request: sends it to all its targets, and counts their answers.
 
-use super::{Asked, Driver, Found, Stage, trace::Traced};
+use super::{Asked, Driver, Found, Job, Stage, Written, trace::Traced};
 use crate::{
     coordinator::{
         CoordinatorError, Plan, RequestOptions, levels, order_timeout,
@@ -411,6 +411,30 @@ impl Driver<'_, '_> {
             self.on_output(ended, |driver, ()| driver.after_write(writing, Ok(())));
         } else {
             self.after_write(writing, Ok(()));
+        }
+    }
+
+    /// Ends a write that has succeeded. Under backpressure the answer to a guarded one waits.
+    #[inline]
+    pub(super) fn end_write(&mut self, written: Written) {
+        match self.batch.coordinator.has_backpressure() {
+            true => self.end_write_later(written),
+            false => self.end(Stage::Written(written)),
+        }
+    }
+
+    #[cold]
+    fn end_write_later(&mut self, written: Written) {
+        let is_guarded = self.write_level() != Consistency::One || !matches!(self.request.job, Job::Set(..));
+        let wait = is_guarded.then(|| self.batch.coordinator.charge_write(self.key(), &self.request.options));
+        match wait.map(|wait| wait.min(self.left() / 2)).filter(|wait| !wait.is_zero()) {
+            Some(wait) => {
+                self.enter(Stage::Busy);
+                self.on_output(tokio::time::sleep(wait), move |driver, ()| {
+                    driver.end(Stage::Written(written))
+                });
+            }
+            None => self.end(Stage::Written(written)),
         }
     }
 }

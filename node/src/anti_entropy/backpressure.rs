@@ -1,0 +1,81 @@
+//! Tells all nodes how fast this owner can take guarded writes, once their tombstones come faster than passes settle them.
+//!
+//! The rate is in proportion to the room that is left, so the room never runs out. It applies only while passes go on. Without an owner,
+//! no wait would make room, and writes are refused at once.
+
+use super::{MARGIN, SKEW, decide, knows_backpressure};
+use crate::{limits, replica::Replicas, runtime_config::RuntimeConfig};
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use shoal_membership::ClusterView;
+use shoal_peer::message::LimitWrites;
+use std::{convert::Infallible, pin::pin, time::Duration};
+
+const EVERY: Duration = Duration::from_millis(100);
+/// A call that takes longer is out of date. That bounds the calls under way.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// Passes count as stalled once a vnode is so many steps behind.
+const STALLED_STEPS: u32 = 3;
+
+/// Limits writers whenever that is needed.
+pub(super) async fn apply(replicas: &Replicas, live: &RuntimeConfig, step: Duration) -> Infallible {
+    let (local, mut calls) = (&replicas.local, FuturesUnordered::new());
+    loop {
+        let mut tick = pin!(replicas.peers.cores.ticks.next(EVERY));
+        loop {
+            tokio::select! {
+                biased;
+                Some(_) = calls.next() => {}
+                () = &mut tick => break,
+            }
+        }
+        let view = local.store.is_crowded().then(|| local.cluster.view());
+        let view = view.filter(|view| is_settling(replicas, view, live.request_timeout(), step));
+        // Nothing would slow down the writers of an older member before they have displaced all values.
+        local.store.set_backpressure(view.as_ref().is_some_and(|view| {
+            view.living().iter().all(|member| knows_backpressure(replicas, view, *member) != Some(false))
+        }));
+        let Some(view) = view else { continue };
+        let Some(bytes_per_second) = rate(local.store.guarded_share(), local.store.max_bytes()) else {
+            continue;
+        };
+        for node in view.nodes().values().filter(|node| node.live) {
+            let (node, call) =
+                (node.node_id.clone(), LimitWrites { owner: view.me().clone(), bytes_per_second });
+            calls.push(async move { replicas.ask(&node, call, TIMEOUT).await });
+        }
+    }
+}
+
+/// Whether passes will soon free the tombstones of all vnodes of this node.
+fn is_settling(replicas: &Replicas, view: &ClusterView, request_timeout: Duration, step: Duration) -> bool {
+    let stalled =
+        decide::horizon(replicas.local.now(), request_timeout, SKEW + MARGIN + step * STALLED_STEPS);
+    let is_absent = Vec::from_iter(
+        (0..view.members().len() as u16)
+            .map(|it| !view.member(it).left_behind && !replicas.can_ask(view, it)),
+    );
+    view.my_vnodes().into_iter().all(|vnode| {
+        replicas.local.store.watermarks(vnode).settled.is_none_or(|settled| settled.millis() > stalled)
+            && !view.owners(vnode).iter().any(|owner| is_absent[usize::from(*owner)])
+    })
+}
+
+/// The bytes of tombstones that each coordinator may add in a second, if they take this `share` of the memory. `None` for any number.
+fn rate(share: f64, max_bytes: u64) -> Option<u64> {
+    let room = (limits::GUARDED_PERCENT_FOR_VALUES as f64 / 100.0 - share).max(0.0) * max_bytes as f64;
+    (share >= limits::BACKPRESSURE_AT_SHARE)
+        .then_some((room / limits::BACKPRESSURE_SPAN.as_secs_f64()) as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_falls_with_the_room_that_is_left() {
+        assert_eq!(
+            [0.125, 0.25, 0.375, 0.5, 0.9].map(|it| rate(it, 1_600)),
+            [None, Some(200), Some(100), Some(0), Some(0)]
+        );
+    }
+}
