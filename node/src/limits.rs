@@ -520,6 +520,8 @@ pub(crate) const BACKPRESSURE_AT_SHARE: f64 = 0.2;
 pub(crate) const BACKPRESSURE_SPAN: Duration = Duration::from_secs(2);
 /// Flushes that one node coordinates at once.
 pub const FLUSHES: usize = 16;
+/// Flushes of all nodes for which an owner holds its seals.
+pub(crate) const SEAL_HOLDS: usize = 64 * FLUSHES;
 
 /// Values on a node up to which `DBSIZE` of a cluster client counts; beyond them it estimates.
 pub const DBSIZE_COUNTED: u64 = 100_000;

@@ -6,7 +6,8 @@
 //! To flush, a coordinator
 //!
 //! 1. takes the largest reading of all members' hybrid clocks. An owner merges every tag it acknowledges, so the flush is above
-//!    everything acknowledged at QUORUM once N − W + 1 rebuilt owners of every key have answered;
+//!    everything acknowledged at QUORUM once N − W + 1 rebuilt owners of every key have answered. Until the flush ends, the
+//!    members also seal nothing above their readings, so that no edit lifts an older value over the flush;
 //! 2. proposes the record with this flush;
 //! 3. sends it until all living members and N − W + 1 owners of every key have adopted it. Then no quorum is left that accepts
 //!    requests under the older record.
@@ -28,13 +29,27 @@ use crate::{
     request::{CoordinatorError, RequestOptions},
 };
 use bytes::Bytes;
+use futures::future::join_all;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
-use shoal_proto::types::{ClockReading, InvalidNamespace, ReplicaAnswer, ReplicaOp, Settings, Tag, WriterId};
-use std::{collections::BTreeSet, sync::Arc};
+use shoal_peer::message::HoldSeals;
+use shoal_proto::types::{
+    ClockReading, InvalidNamespace, NodeId, ReplicaAnswer, ReplicaOp, Settings, Tag, WriterId,
+};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout},
 };
+
+/// How long an answered flush waits for the members to end their holds. One that does not hear of it holds until the flush's deadline.
+const RELEASE: Duration = Duration::from_millis(50);
 
 /// A flush that was answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,11 +70,19 @@ pub struct Keyspaces {
     pub(super) replicas: Replicas,
     pub(super) agreement: Agreement,
     places: Semaphore,
+    /// Numbers them.
+    flushes: AtomicU64,
 }
 
 impl Keyspaces {
     pub(super) fn new(cluster: Arc<Cluster>, replicas: Replicas, agreement: Agreement) -> Self {
-        Self { cluster, replicas, agreement, places: Semaphore::new(limits::FLUSHES) }
+        Self {
+            cluster,
+            replicas,
+            agreement,
+            places: Semaphore::new(limits::FLUSHES),
+            flushes: AtomicU64::new(0),
+        }
     }
 
     /// Drops all keys with `prefix` that were written before: no read at QUORUM or above that begins after the answer
@@ -89,7 +112,14 @@ impl Keyspaces {
         let deadline = Instant::now() + patience(options);
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        let (ticks, heard) = self.read_clocks(&view, deadline).await;
+        let name = (view.me().clone(), self.flushes.fetch_add(1, Relaxed));
+        let (members, length) =
+            (Vec::from_iter(view.members().iter().map(|it| &it.node_id)), patience(options));
+        let hold = self.hold_seals(members, HoldSeals { flush: name.clone(), length }, length / 4);
+        let ((ticks, heard), held) = futures::join!(self.read_clocks(&view, deadline), hold);
+        let told = held.iter().map(|(_, ticks)| *ticks).fold(ticks, u64::max);
+        let own = self.replicas.local.clock.ticks();
+        let ticks = if mutant::active("flush_by_own_clock") { own } else { own.max(told) };
         // Writes of other regions may not have arrived.
         let now = self.replicas.local.store.has_regions().then(|| Tag::first_tick(self.replicas.local.now()));
         let ticks = ticks.max(now.filter(|_| self.replicas.local.time.is_trusted()).unwrap_or(0));
@@ -99,7 +129,12 @@ impl Keyspaces {
             same if same == *settings => Ok(same),
             _ => flush(settings, past_last_flush(settings, tag)).map_err(invalid),
         };
-        let (record, adopted) = self.agreement.change_settings(record, flushed, deadline).await?;
+        let agreed = self.agreement.change_settings(record, flushed, deadline).await;
+        if matches!(agreed, Ok(_) | Err(CoordinatorError::Invalid(_))) {
+            let release = HoldSeals { flush: name, length: Duration::ZERO };
+            self.hold_seals(held.into_iter().map(|(node, _)| node).collect(), release, RELEASE).await;
+        }
+        let (record, adopted) = agreed?;
         if !is_above_all {
             return Err(unfinished(format!(
                 "flush agreed as epoch {}, but of the owners of some keys too few told their clock: what these have \
@@ -121,18 +156,28 @@ impl Keyspaces {
         self.places.try_acquire().map_err(|_| CoordinatorError::Overloaded("too many flushes are under way"))
     }
 
+    /// Returns those of `members` that do as `call` says, with their ticks.
+    async fn hold_seals<'a>(
+        &self,
+        members: Vec<&'a NodeId>,
+        call: HoldSeals,
+        patience: Duration,
+    ) -> Vec<(&'a NodeId, u64)> {
+        let replies =
+            join_all(members.iter().map(|node| self.replicas.ask(node, call.clone(), patience))).await;
+        members.into_iter().zip(replies).filter_map(|(node, reply)| Some((node, reply.ok()??))).collect()
+    }
+
     /// The largest tick that any member has made or seen, and the members that are rebuilt among those that told.
     async fn read_clocks(&self, view: &Arc<ClusterView>, deadline: Instant) -> (u64, BTreeSet<u16>) {
         let left = deadline.saturating_duration_since(Instant::now());
         let members = 0..view.members().len() as u16;
         let questions = members.clone().map(|member| (member, ReplicaOp::ReadClock)).collect();
         let answers = self.replicas.ask_each(view, None, questions, Instant::now() + left / 4).await;
-        let (mut highest, mut heard) = (self.replicas.local.clock.ticks(), BTreeSet::new());
+        let (mut highest, mut heard) = (0, BTreeSet::new());
         for (member, answer) in members.zip(answers) {
             let Some(Ok(ReplicaAnswer::Clock(ClockReading { ticks, ready, .. }))) = answer else { continue };
-            if !mutant::active("flush_by_own_clock") {
-                highest = highest.max(ticks);
-            }
+            highest = highest.max(ticks);
             if ready {
                 heard.insert(member);
             }

@@ -196,6 +196,12 @@ impl LocalReplica {
                 }
                 Reply::LimitWrites(())
             }
+            Request::HoldSeals(call) => Reply::HoldSeals(self.vnodes.seal_holds.hold(
+                &call.flush,
+                call.length,
+                &self.clock,
+                Instant::now(),
+            )),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
             Request::GetBequest(call) => Reply::GetBequest(

@@ -17,7 +17,7 @@
 //! `owners` says which owners keep a key in a full cache, and which are asked first.
 //! `popular` and `refetch` keep second copies of the keys that other owners serve often, and `sole_hits` counts the hits without one.
 //! `lag` knows where this node's copy may lack an edit that it has coordinated, and `misses` where a second owner could have what it lacks.
-//! `write_limits` knows how fast crowded owners take guarded writes.
+//! `write_limits` knows how fast crowded owners take guarded writes. `seal_holds` makes anti-entropy wait for a flush.
 //! `doubts` keeps what owners have to learn of the requests that went on without them.
 
 mod absentees;
@@ -49,6 +49,7 @@ mod refetch;
 mod regions;
 mod repair;
 mod room;
+mod seal_holds;
 mod server;
 mod sole_hits;
 pub mod stamp;

@@ -39,6 +39,7 @@ pub struct VnodeStates {
     pub(crate) misses: Misses,
     pub(crate) losses: super::losses::Losses,
     pub(crate) write_limits: super::write_limits::WriteLimits,
+    pub(super) seal_holds: super::seal_holds::SealHolds,
     is_stopping: AtomicBool,
 }
 
@@ -54,6 +55,7 @@ impl VnodeStates {
         Self {
             lanes: Lanes::new(lanes),
             losses: Default::default(),
+            seal_holds: Default::default(),
             write_limits: Default::default(),
             lag: Lag::new(vnodes),
             misses: Misses::new(vnodes),

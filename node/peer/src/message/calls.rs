@@ -244,6 +244,9 @@ calls! {
 
     /// Has the node slow down the guarded writes that it sends to `owner`, for a second. The rate is in bytes of their tombstones.
     150 LimitWrites { owner: NodeId, bytes_per_second: u64 } -> ();
+    /// For `length`, has the node seal nothing above the present tick of its clock, which is the reply. Zero ends the hold of that
+    /// `flush`. `None` if the node has no room for another.
+    151 HoldSeals { flush: (NodeId, u64), length: Duration } -> Option<u64>;
 }
 
 /// What clients subscribe to.

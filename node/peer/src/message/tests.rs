@@ -146,6 +146,7 @@ fn samples() -> Vec<(Request, Reply)> {
         ),
         (SeesAbsent { owner: owner() }.into(), Reply::SeesAbsent(true)),
         (LimitWrites { owner: owner(), bytes_per_second: 9 }.into(), Reply::LimitWrites(())),
+        (HoldSeals { flush: (owner(), 1), length: Duration::from_secs(5) }.into(), Reply::HoldSeals(Some(7))),
         (list(), Reply::ListKeys(Listing::Page(keys, Gaps { evicted: true, declined: false }))),
         (list(), Reply::ListKeys(Listing::Untrusted(Vnode(7)))),
         (list(), Reply::ListKeys(Listing::Unanswered)),

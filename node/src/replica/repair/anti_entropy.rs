@@ -15,6 +15,7 @@ use shoal_proto::types::{
     Tag, Trust, Version, Vnode, VnodeSummary,
 };
 use std::ops::ControlFlow;
+use tokio::time::Instant;
 
 impl RepairSource<'_> {
     /// Takes a step of a pass, for each vnode by itself.
@@ -29,6 +30,9 @@ impl RepairSource<'_> {
             return Err(Refusal::Invalid(format!("a round about more than {most} vnodes")));
         }
         self.local.clock.observe(step.through);
+        if step.action == RoundAction::Seal && self.vnodes.seal_holds.forbid(step.through, Instant::now()) {
+            return Ok(vec![RoundState::default(); step.vnodes.len()]);
+        }
         let states = step.vnodes.iter().map(|vnode| self.step_of(stamp, *vnode, step.action, step.through));
         Ok(states.collect())
     }

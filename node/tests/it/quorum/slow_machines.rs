@@ -12,6 +12,7 @@ use futures::future::try_join;
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
 use shoal_membership::{StateError, StateFile};
+use shoal_node::coordinator::RequestOptions;
 use shoal_proto::types::NodeState;
 use std::{
     io,
@@ -71,6 +72,36 @@ async fn requests_are_answered_while_a_vote_waits_for_the_disk() {
     };
     tokio::join!(flush, requests);
     assert!(node.info().status().epoch > epoch);
+}
+
+#[tokio::test]
+async fn a_slow_flush_removes_the_keys_that_are_edited_meanwhile() {
+    let (mut config, disk) =
+        (TestCluster::prepare(1, for_edits).nodes.remove(0).config, Arc::new(Disk::default()));
+    (config.settle_step, config.request_timeout) = (Duration::from_millis(200), Duration::from_secs(1));
+    let node = start(config.clone(), disk.clone()).await.unwrap();
+    eventually("it is ready", async || node.info().is_ready()).await;
+    let (client, local) = (&mut connect(config.listen.resp).await, node.local());
+    check(client, "RPUSH list old", "1").await;
+    *disk.is_stalled.lock() = true;
+    let (everything, options) =
+        (Default::default(), RequestOptions { timeout: Some(PATIENCE), ..Default::default() });
+    let coordinator = node.coordinator();
+    let flush = coordinator.operations().keyspaces.flush(&everything, true, &options);
+    let edit = async {
+        eventually("a save waits", async || disk.is_awaited.load(SeqCst)).await;
+        let began = local.now();
+        // Only the bound of a pass moves the clock of an idle node.
+        eventually("passes have gone beyond the flush", async || local.clock.latest().0 > began.0 + 500)
+            .await;
+        check(client, "RPUSH list new", "2").await;
+        *disk.is_stalled.lock() = false;
+        disk.resumed.notify_all();
+    };
+    let tag = tokio::join!(flush, edit).0.unwrap().tag;
+    check(client, "LRANGE list 0 -1", "[]").await;
+    let vnode = local.cluster.view().vnode_of(b"list").unwrap();
+    eventually("passes go on", async || local.store.watermarks(vnode).settled > Some(tag)).await;
 }
 
 /// How late the slow member gets each request.
