@@ -59,6 +59,8 @@ pub struct Promise {
     pub unfinished: Option<Arc<Accept>>,
     /// Whether the owner may lack a value that has reached it. Only a batch tells that.
     pub completeness: Option<Completeness>,
+    /// The owner is about to refuse edits that make these keys larger. Only a promise with a completeness tells that.
+    pub is_full: bool,
 }
 
 /// An owner's answer to a message of a round.

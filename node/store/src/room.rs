@@ -41,6 +41,12 @@ impl Store {
         })
     }
 
+    /// Whether this owner asks the leader of a round to make none of `keys` larger.
+    #[doc(hidden)]
+    pub fn is_full_for<'a>(&self, mut keys: impl Iterator<Item = &'a Key>) -> bool {
+        self.can_fill_up() && keys.any(|key| self.lock_shard(self.hash(key)).is_nearly_exhausted())
+    }
+
     /// Whether this owner has room for edits that another one holds already. Nobody can read their keys until a quorum has them.
     #[doc(hidden)]
     pub fn can_finish<'a>(&self, mut entries: impl Iterator<Item = &'a (Key, Entry)>) -> bool {

@@ -175,7 +175,7 @@ packed!(for Intent, |it, bytes| (it.kind, it.is_finishing).pack(bytes), |source|
     Some(Self { kind: source.next()?, is_finishing: source.next()?, is_at_one: false })
 });
 
-// Its completeness comes last, where a leader of protocol 5 ignores it. So nothing may follow a promise.
+// Its completeness and its room come last, where a leader of protocol 5 ignores them. So nothing may follow a promise.
 packed!(
     for Promise,
     |it, bytes| {
@@ -187,7 +187,7 @@ packed!(
         it.rival.pack(bytes);
         it.transaction.pack(bytes);
         it.unfinished.pack(bytes);
-        it.completeness.iter().for_each(|it| it.pack(bytes));
+        it.completeness.iter().for_each(|completeness| (*completeness, it.is_full).pack(bytes));
     },
     |source| Some(Self {
         votes: source.next()?,
@@ -199,6 +199,7 @@ packed!(
         transaction: source.next()?,
         unfinished: source.next()?,
         completeness: source.next(),
+        is_full: source.next().unwrap_or(false),
     })
 );
 

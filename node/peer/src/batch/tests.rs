@@ -250,6 +250,7 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         transaction: Some((later, TransactionState::Staged)),
         unfinished: Some(accept),
         completeness: None,
+        is_full: false,
     });
     let keys = vec![key.clone().into(), NamedKey { name: "name".into(), key }];
     travels(Program { keys, arguments: vec!["DEL".into(), "".into()] });
@@ -260,7 +261,8 @@ fn completeness_follows_a_promise_of_protocol_5() {
     use crate::{Completeness::*, message::packed};
     let old = Promise { votes: true, copies: vec![None], ..Promise::default() };
     for completeness in [Complete, Declined, Evicted] {
-        let new = Promise { completeness: Some(completeness), ..old.clone() };
+        let new =
+            Promise { completeness: Some(completeness), is_full: completeness == Declined, ..old.clone() };
         assert!(packed(&new).starts_with(&packed(&old)));
         assert_eq!(Source::copy(&packed(&new)), Some(new));
     }

@@ -145,6 +145,12 @@ impl Evidence {
         }
     }
 
+    /// Whether some owner is full, and no quorum is known to have room for a larger value.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.promises.iter().any(|(_, promise)| promise.is_full)
+            && !self.goal.is_met(|owner| self.promise(owner).is_some_and(|promise| !promise.is_full))
+    }
+
     /// The place of a key of the round.
     pub(super) fn place(&self, key: &Key) -> usize {
         self.keys.partition_point(|other| other < key)

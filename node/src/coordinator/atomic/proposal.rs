@@ -67,7 +67,7 @@ pub(super) struct Proposal {
     pub(super) is_transaction: bool,
     /// An answer rests on a missing key that [may be elsewhere](Evidence::may_be_elsewhere).
     pub(super) lacks_owners: bool,
-    /// Owners may be full, and its bases and edits only decide what some of them hold already.
+    /// Owners may be full, and its bases and edits only decide what some of them hold already, or less.
     pub(super) only_decides: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
@@ -103,9 +103,12 @@ struct Misfit;
 pub(super) fn propose<'a>(
     evidence: &Evidence,
     operations: impl IntoIterator<Item = &'a Operation, IntoIter: Clone>,
-    circumstances: Circumstances,
+    mut circumstances: Circumstances,
     flush_of: impl Fn(&Key) -> Option<Tag>,
 ) -> Proposal {
+    if let Some(room) = &mut circumstances.room {
+        room.are_owners_full = evidence.lacks_room();
+    }
     let operations = operations.into_iter();
     let keys = smallvec![None; evidence.keys.len()];
     let mut draft = Draft {
@@ -161,7 +164,10 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    let only_decides = !draft.has_changed && draft.circumstances.room.is_some();
+    let is_undecided = || draft.keys.iter().flatten().any(|(base, _)| base.needs_deciding);
+    let only_decides = draft.circumstances.room.as_ref().is_some_and(|room| {
+        !draft.has_changed || (!room.is_used() && !draft.is_transaction && is_undecided())
+    });
     let Draft { mut receipts, is_transaction, lacks_owners, effects, recalled, .. } = draft;
     if is_transaction {
         receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));

@@ -1,6 +1,7 @@
 //! Holds each operation of a round to the leader's free memory, and each script to the quotas.
 //!
-//! The leader refuses an operation before any owner stores it, and alone: a pop succeeds although a push in its round fails.
+//! The leader refuses an operation before any owner stores it, and alone: a pop succeeds although a push in its round fails. It also
+//! refuses to grow a value if too few owners have room for that. Every later round on the key would have to decide that edit first.
 
 use crate::{
     limits::LOCKS_PERCENT,
@@ -20,6 +21,8 @@ pub(super) struct Room {
     quotas: Option<Arc<Quotas>>,
     /// Bytes that the operations so far have added.
     taken: u64,
+    /// See [`Evidence::lacks_room`](super::evidence::Evidence::lacks_room).
+    pub(super) are_owners_full: bool,
 }
 
 impl Room {
@@ -31,7 +34,12 @@ impl Room {
             || local.store.lends_much()
             || local.store.has_many_locks()
             || local.store.is_crowded())
-        .then(|| Self { local: local.clone(), quotas, taken: 0 })
+        .then(|| Self { local: local.clone(), quotas, taken: 0, are_owners_full: false })
+    }
+
+    /// Whether an operation has made a value larger.
+    pub(super) fn is_used(&self) -> bool {
+        self.taken > 0
     }
 
     /// Runs `operation` for `call`, and undoes it if a quota refuses it or there is no room for its changes.
@@ -122,7 +130,7 @@ impl Room {
                 Some((_, grown)) => self.local.store.admits_growth_to(key, grown, taken, !needs_room),
                 None => self.local.store.admits_growth(key, taken, !needs_room),
             };
-            if !is_admitted {
+            if !is_admitted || self.are_owners_full {
                 return Err(Decision::Failed { why: Setback::Full, maybe: false });
             }
         }

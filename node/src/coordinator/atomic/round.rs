@@ -423,9 +423,9 @@ impl Round {
         };
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
         let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
+        let needs_all = terms.asks_all || evidence.lacks_room();
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let asks_all =
-            phase.is_silent || phase.is_hedged || !repeats.is_empty() || terms.asks_all || lacks_key;
+        let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || needs_all || lacks_key;
         let is_possible = evidence.suffices(&phase.awaited);
         if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
         {
@@ -443,7 +443,7 @@ impl Round {
         let is_silent = phase.is_silent;
         if (terms.insists && !sought.is_empty())
             || phase.waits_for(now, |owner| {
-                let is_needed = is_in_doubt || (terms.asks_all && !terms.dead.contains(owner));
+                let is_needed = is_in_doubt || (needs_all && !terms.dead.contains(owner));
                 terms.origins.contains(owner)
                     || (is_needed && !terms.tardy.contains(owner))
                     || (!is_silent && is_prompt(owner))

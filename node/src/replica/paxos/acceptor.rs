@@ -53,7 +53,9 @@ impl Acceptor<'_> {
         let votes = self.local.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
         let completeness = Some(self.local.completeness(vnode));
-        let (lanes, promise) = (self.lanes, Promise { votes, copies, completeness, ..Promise::default() });
+        let is_full = self.store.is_full_for(keys.iter().map(|(key, _)| key));
+        let (lanes, promise) =
+            (self.lanes, Promise { votes, copies, completeness, is_full, ..Promise::default() });
         Ok(lanes.promises(vnode).with_receipts(prepare, promise, |ballot, it| lanes.with_output(ballot, it)))
     }
 

@@ -8,7 +8,7 @@
 //! beyond the reserves.
 //!
 //! A full shard takes spared keys from anti-entropy until half of its reserve is used, and edits that their leader has admitted
-//! until all is used. Edits that too few owners hold, when a read needs them, may go 1 MiB beyond that. The node's own snapshot
+//! until all is used. Edits that too few owners hold, when a read or a pop needs them, may go 1 MiB beyond that. The node's own snapshot
 //! is always taken, unless the limit or the policy has changed. The write that reaches a bound may exceed it by its own size.
 //!
 //! A full owner answers `Full` and stores nothing. No hint is kept for it, as that would take memory elsewhere. The write fails
@@ -138,6 +138,11 @@ impl Shard {
             || self.overdraft() < self.reserve()
             || self.is_no_larger(entry, self.entries.find(place.vnode, place.hash, place.key));
         self.counted(is_taken)
+    }
+
+    /// Whether it may refuse the edit of a round that begins now. Other rounds may take the rest of the reserve meanwhile.
+    pub(crate) fn is_nearly_exhausted(&self) -> bool {
+        self.overdraft() >= self.reserve() / 4 * 3
     }
 
     /// Whether this owner takes an edit that a read has to decide.

@@ -184,6 +184,28 @@ async fn pops_succeed_beside_pushes_that_find_no_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_push_that_only_its_leader_has_room_for_leaves_the_list_as_it_was() {
+    let cluster = start(3, NO_EVICTION).await;
+    cluster.node(0).live().set(&[("max_memory", "64MiB")]).unwrap();
+    let (client, view) = (&mut cluster.connect(0).await, cluster.node(0).local().cluster.view());
+    let is_led = |key: &String| view.leader(view.vnode_of(key.as_bytes()).unwrap()) == view.my_index();
+    let lists = Vec::from_iter((0..).map(|n| format!("list{n}")).filter(is_led).take(90));
+    for list in &lists {
+        check(client, &format!("RPUSH {list} a b"), "2").await;
+    }
+    let (element, mut refusals) = ("x".repeat(100_000), 0);
+    for list in &lists {
+        let answer = ask(client, &format!("RPUSH {list} {element}")).await;
+        if answer != "3" {
+            assert_eq!(answer, FULL);
+            check(client, &format!("LPOP {list}; LRANGE {list} 0 -1"), "a; [b]").await;
+            refusals += 1;
+        }
+    }
+    assert!(refusals > 20, "{refusals}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_reserve_is_bounded_and_survives_a_restart_and_a_rebuild() {
     let mut cluster = start(3, NO_EVICTION).await;
     let client = &mut connect_at_all(cluster.resp(0)).await;
