@@ -198,6 +198,9 @@ impl Timekeeper {
             Judgement::Slew(error_us) => Judgement::Slew(error_us + self.drift_us.load(Relaxed)),
             other => other,
         });
+        if let Some(own) = self.time().ahead_us() {
+            self.time().set_uncertainty(readings.uncertainty(&samples, own));
+        }
         self.tell(view, &samples, judgement, own_ahead_us);
     }
 

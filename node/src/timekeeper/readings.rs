@@ -122,6 +122,16 @@ impl Readings {
         heard.collect()
     }
 
+    /// How far a time that is `own_ahead_us` may be from those of the members, after these `samples`. It follows their median, so a few
+    /// long ways do not count.
+    pub(super) fn uncertainty(&self, samples: &[Sample], own_ahead_us: i64) -> Duration {
+        let mut ways = Vec::from_iter(self.round_trips.values().map(|it| it.quickest / 2));
+        ways.sort_unstable();
+        let way = ways.get(ways.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        let offsets = samples.iter().filter(|it| it.trusted).map(|it| it.ahead_us.abs_diff(own_ahead_us));
+        DISAGREEMENT.min(way + Duration::from_micros(offsets.max().unwrap_or(0)))
+    }
+
     /// Those of `heard` that a node may begin with which knows no time yet. `None` while something better may come: until
     /// its next poll everybody would go by what it takes for the time.
     pub(super) fn to_begin_with(&self, heard: Vec<Reading>, now: Duration) -> Option<Vec<Reading>> {
@@ -280,6 +290,22 @@ mod tests {
         let mut node = Follower::new(600_000);
         node.poll(PROMPT);
         assert_eq!(node.poll([(Duration::from_millis(200), Duration::from_millis(200)); 2]), 0);
+    }
+
+    #[test]
+    fn offsets_and_the_way_to_most_members_make_the_time_uncertain() {
+        let ms = Duration::from_millis;
+        let uncertainty = |ways: [u64; 2], behind_us| {
+            let (mut readings, mut all) = (Readings::default(), Vec::new());
+            for (member, way) in (1..).zip(ways) {
+                all.push(heard(member, Duration::ZERO, (ms(way), ms(way))));
+                readings.hear(&name(member), all[all.len() - 1]);
+            }
+            readings.uncertainty(&samples(&all), EPOCH_US - behind_us)
+        };
+        assert_eq!(uncertainty([1, 100], 0), ms(1));
+        assert_eq!(uncertainty([40, 100], 0), ms(40));
+        assert_eq!(uncertainty([1, 1], 30_000), ms(31));
     }
 
     #[test]
