@@ -16,7 +16,7 @@ pub struct Recency {
 }
 
 impl Recency {
-    /// The same with the time at which `version` was made, if the source has told none, as 0.1.5 does not.
+    /// Falls back to the time at which `version` was made, if the source has told none, as 0.1.5 does not.
     #[must_use]
     pub fn or_since(self, version: &Version) -> Self {
         Self { last_use: self.last_use.or(Some(version.stamp().millis())), ..self }

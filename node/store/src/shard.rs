@@ -230,7 +230,7 @@ impl Shard {
         self.put_used(None, place, entry, cause, holders, now)
     }
 
-    /// The same for a value that comes with its `recency`.
+    /// Stores a value that comes with its `recency`.
     pub(super) fn put_used(
         &mut self,
         recency: Option<Recency>,

@@ -77,7 +77,7 @@ impl Store {
         self.put_used((vnode, key), entry, (cause, holders), None, now)
     }
 
-    /// The same for a value that comes with its `recency`.
+    /// Stores a value that comes with its `recency`.
     pub(crate) fn put_used(
         &self,
         (vnode, key): (Vnode, &Key),

@@ -107,7 +107,7 @@ impl PlainWrites {
         if fit { Ok(Self { data, parts, quorums: Vec::new() }) } else { Err(InvalidPlainWrites) }
     }
 
-    /// The same with the [mark](Entry::quorum_mark) of each. They have none unless there is one for each.
+    /// Gives each write its [mark](Entry::quorum_mark). They have none unless there is one for each.
     #[doc(hidden)]
     #[must_use]
     pub fn with_quorum_marks(self, marks: Vec<bool>) -> Self {

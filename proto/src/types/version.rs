@@ -360,7 +360,7 @@ impl Entry {
         self.quorum_mark = mark.into().filter(|_| self.value.is_some());
     }
 
-    /// The same entry with [that mark](Self::quorum_mark).
+    /// Gives the entry a [quorum mark](Self::quorum_mark).
     #[doc(hidden)]
     #[must_use]
     #[inline]

@@ -66,8 +66,8 @@ impl Rule for Homes {
     }
 }
 
-/// The same, but a member that is to own more vnodes may become an owner for it, in the place of one that is to own fewer. With
-/// swaps any member may, which costs a second replica in another row.
+/// Moves first places. A member that is to own more vnodes may become an owner for that, in the place of one that is to own fewer.
+/// With swaps any member may, which costs a second replica in another row.
 pub(super) struct Heirs<'a> {
     pub(super) owners: &'a Owners<'a>,
     pub(super) homes: &'a Homes,
