@@ -198,7 +198,7 @@ const KEPT: &Edges = &[
     ("hyper", &["shoal_node::frontend::http::server"]),
     ("hyper_rustls", &["shoal::cli::http_client"]),
     ("io_uring", &["shoal_socket::ring"]),
-    ("madsim", &["shoal_sim"]),
+    ("madsim", &["shoal_membership::hooks::copies", "shoal_sim"]),
     ("mlua", &["shoal_commands::script"]),
     ("plotters", &["shoal::cli::bench::plot"]),
     ("procfs", &["shoal_benches"]),
