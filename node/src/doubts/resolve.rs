@@ -16,6 +16,8 @@ use tokio::{task::yield_now, time::sleep};
 const VNODES: usize = 16;
 /// The pause before it takes up new doubts, and those for which an owner has not answered.
 const PAUSE: Duration = Duration::from_millis(100);
+/// It waits so long for an owner that is down. After a restart of all nodes, that one may be about to start with its snapshot.
+const ABSENCE: Duration = Duration::from_secs(10);
 
 pub(super) async fn own_doubts(replicas: &Replicas) {
     let local = &replicas.local;
@@ -44,7 +46,8 @@ async fn resolve(replicas: &Replicas, view: &ClusterView, doubts: &DoubtPage) {
     for (mut others, vnodes) in groups {
         // It does without owners that are down, unless all are: this node may be the one that is cut off.
         let is_down = |it: &u16| {
-            !replicas.can_ask(view, *it) && replicas.peers.dial_error(&view.member(*it).node_id).is_some()
+            let node = &view.member(*it).node_id;
+            replicas.peers.unlinked_for(node) >= ABSENCE && replicas.peers.dial_error(node).is_some()
         };
         if !others.iter().all(is_down) {
             others.retain(|other| !is_down(other));

@@ -116,10 +116,15 @@ impl Peers {
         let is_down = view.nodes().get(node).is_none_or(|it| !it.live)
             || self.is_refused(node)
             || me.is_some_and(|me| view.is_undialled_by(owner, me));
+        if is_down { self.unlinked_for(node) } else { Duration::ZERO }
+    }
+
+    /// For how long this node has run without a stream to `member`.
+    pub(crate) fn unlinked_for(&self, member: &NodeId) -> Duration {
         let peers = self.peers.read();
-        let lost = peers.get(node).filter(|peer| is_down && !peer.links.is_up());
-        let down_for = lost.and_then(|peer| peer.links.operations.iter().map(|link| link.down_for()).min());
-        down_for.unwrap_or_default().min(self.cores.pauses.running_for())
+        let lost = peers.get(member).filter(|peer| !peer.links.is_up());
+        let time = lost.and_then(|peer| peer.links.operations.iter().map(|link| link.down_for()).min());
+        time.unwrap_or_default().min(self.cores.pauses.running_for())
     }
 
     /// The members to which frames do not get through.
