@@ -1,4 +1,4 @@
-//! Pure: decides whether a write with a tag of this client is repeated, by the [rule](shoal_membership::write_order) of coordinators.
+//! Decides whether a write with a tag of this client is repeated, by the [rule](shoal_membership::write_order) of coordinators.
 
 use shoal_membership::write_order::{Superseded, just_above};
 use shoal_proto::types::Tag;

@@ -149,9 +149,11 @@ mod tests {
     #[tokio::test]
     async fn the_missed_keys_of_rounds_cost_a_node_of_the_last_release_no_settled_value() {
         let nodes = TestNode::cluster(3, 3).await;
-        let (local, settled) = (&nodes[0].replicas().local, Some(Tag::FIRST));
+        let local = &nodes[0].replicas().local;
+        let settled = local.store.last_closed(local.now());
+        assert!(settled.is_some());
         local.store.adopt(Vnode(0), Watermarks { sealed: settled, confirmed: settled, settled });
-        let through = Tag::from_bits(1 << 40 | 1).unwrap();
+        let through = Tag::from_bits(u64::MAX).unwrap();
         let page = DoubtPage { missed: vec![((Vnode(0), 7), through)], ..DoubtPage::default() };
         let doubts = Vec::from_iter(as_patterns(local, nodes[1].id(), &page).map(|it| it.vnodes));
         assert_eq!(doubts, [[(Vnode(0), TagRange { above: settled, through })]]);
