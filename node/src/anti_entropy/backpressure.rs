@@ -15,6 +15,8 @@ const EVERY: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Passes count as stalled once a vnode is so many steps behind.
 const STALLED_STEPS: u32 = 3;
+/// With longer steps, no delay of an answer bridges the time until a pass. Tombstones would displace all values, and be refused anyway.
+const LONGEST_STEP: Duration = Duration::from_secs(60);
 
 /// Limits writers whenever that is needed.
 pub(super) async fn apply(replicas: &Replicas, live: &RuntimeConfig, step: Duration) -> Infallible {
@@ -54,10 +56,11 @@ fn is_settling(replicas: &Replicas, view: &ClusterView, request_timeout: Duratio
         (0..view.members().len() as u16)
             .map(|it| !view.member(it).left_behind && !replicas.can_ask(view, it)),
     );
-    view.my_vnodes().into_iter().all(|vnode| {
-        replicas.local.store.watermarks(vnode).settled.is_none_or(|settled| settled.millis() > stalled)
-            && !view.owners(vnode).iter().any(|owner| is_absent[usize::from(*owner)])
-    })
+    step <= LONGEST_STEP
+        && view.my_vnodes().into_iter().all(|vnode| {
+            replicas.local.store.watermarks(vnode).settled.is_none_or(|settled| settled.millis() > stalled)
+                && !view.owners(vnode).iter().any(|owner| is_absent[usize::from(*owner)])
+        })
 }
 
 /// The bytes of tombstones that each coordinator may add in a second, if they take this `share` of the memory. `None` for any number.
