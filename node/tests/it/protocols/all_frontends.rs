@@ -6,7 +6,7 @@ use crate::support::{
 };
 use redis::{FromRedisValue as _, Value, aio::MultiplexedConnection};
 use shoal_proto::{
-    types::{Tag, UnixMillis, WriterId},
+    types::{Consistency, Tag, UnixMillis, WriterId},
     wire::kv::v1::{self as kv, kv_client::KvClient},
 };
 use std::collections::BTreeMap;
@@ -58,10 +58,10 @@ impl Frontends {
         Self { resp, grpc, http: listen.http }
     }
 
-    async fn set(&mut self, frontend: &str, key: &str) -> Worth {
+    async fn set(&mut self, frontend: &str, key: &str, level: Consistency) -> Worth {
         match frontend {
             "RESP" => {
-                let mut set = at(shoal_proto::types::Consistency::All, "SET");
+                let mut set = at(level, "SET");
                 let reply = set.arg(key).arg(VALUE).arg("EX").arg(TTL_SECONDS);
                 let (value, worth) = of_resp(reply.query_async(&mut self.resp).await.unwrap());
                 assert_eq!(value, Value::Okay);
@@ -72,13 +72,16 @@ impl Frontends {
                     key: key.to_owned().into(),
                     value: VALUE.into(),
                     ttl_ms: TTL_SECONDS * 1_000,
-                    consistency: kv::Consistency::All.into(),
+                    consistency: kv::Consistency::from(level).into(),
                     ..Default::default()
                 };
                 of_grpc(self.grpc.set(request).await.unwrap().into_inner().outcome)
             }
             _ => {
-                let target = format!("/cache/{key}?ttlSeconds={TTL_SECONDS}&consistency=all");
+                let target = format!(
+                    "/cache/{key}?ttlSeconds={TTL_SECONDS}&consistency={}",
+                    level.to_string().to_lowercase()
+                );
                 let reply = rest_client::send(self.http, "POST", &target, &[BYTES], VALUE).await;
                 assert_eq!((reply.status, reply.text()), (201, r#"{"status":"stored"}"#));
                 of_rest(&reply)
@@ -186,7 +189,7 @@ async fn a_key_set_at_any_frontend_is_read_at_every_frontend_of_every_node_and_t
     for writer in 0..3 {
         for set_at in FRONTENDS {
             let key = format!("{writer}-{set_at}");
-            let written = nodes[writer].set(set_at, &key).await.timeless();
+            let written = nodes[writer].set(set_at, &key, Consistency::All).await.timeless();
             assert_eq!((written.reached.as_str(), written.asked, written.answered), ("ALL", 3, 3));
             assert!(written.version != 0 && written.expires_at != 0);
             for (reader, node) in nodes.iter_mut().enumerate() {
@@ -226,7 +229,8 @@ async fn write_behind(cluster: &TestCluster, frontend: &str) -> (Worth, u64) {
             ..Default::default()
         };
         ahead.grpc.set(request).await.unwrap();
-        let worth = behind.set(frontend, &key).await;
+        // A write at QUORUM would be repeated above that version.
+        let worth = behind.set(frontend, &key, Consistency::One).await;
         if worth.superseded_by != 0 {
             return (worth, tag);
         }
