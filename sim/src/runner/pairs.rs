@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn mixed_runs_draw_every_pair_that_makes_sense() {
-        let plans = (1..=2_000).map(|seed| Plan::of(Options::draw(Mixed.run(seed), Profile::Ci)));
+        let plans = (1..=6_000).map(|seed| Plan::of(Options::draw(Mixed.run(seed), Profile::Ci)));
         let runs =
             Vec::from_iter(plans.map(|plan| Vec::from_iter(Part::all().filter(|it| plan.has_part(*it)))));
         assert_eq!(untried(&runs), [""; 0]);
