@@ -3,7 +3,7 @@
 //! The rate is in proportion to the room that is left, so the room never runs out. It applies only while passes go on. Without an owner,
 //! no wait would make room, and writes are refused at once.
 
-use super::{MARGIN, SKEW, decide, knows_backpressure};
+use super::{MARGIN, SKEW, decide};
 use crate::{limits, replica::Replicas, runtime_config::RuntimeConfig};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use shoal_membership::ClusterView;
@@ -31,11 +31,10 @@ pub(super) async fn apply(replicas: &Replicas, live: &RuntimeConfig, step: Durat
             }
         }
         let view = local.store.is_crowded().then(|| local.cluster.view());
-        let view = view.filter(|view| is_settling(replicas, view, live.request_timeout(), step));
-        // Nothing would slow down the writers of an older member before they have displaced all values.
-        local.store.set_backpressure(view.as_ref().is_some_and(|view| {
-            view.living().iter().all(|member| knows_backpressure(replicas, view, *member) != Some(false))
-        }));
+        let view = view.filter(|view| {
+            is_settling(replicas, view, live.request_timeout(), step) && are_all_reached(replicas, view)
+        });
+        local.store.set_backpressure(view.is_some());
         let Some(view) = view else { continue };
         let Some(bytes_per_second) = rate(local.store.guarded_share(), local.store.max_bytes()) else {
             continue;
@@ -46,6 +45,13 @@ pub(super) async fn apply(replicas: &Replicas, live: &RuntimeConfig, step: Durat
             calls.push(async move { replicas.ask(&node, call, TIMEOUT).await });
         }
     }
+}
+
+/// Whether all nodes can be told a rate. The writers of any other would displace all values, and use up the rate of the rest.
+fn are_all_reached(replicas: &Replicas, view: &ClusterView) -> bool {
+    let others = view.nodes().values().filter(|node| node.live && node.node_id != *view.me());
+    // Counting them dials each gateway, and not only the first.
+    others.filter(|node| !replicas.peers.takes_write_limits(&node.node_id)).count() == 0
 }
 
 /// Whether passes will soon free the tombstones of all vnodes of this node.

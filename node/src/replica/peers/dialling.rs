@@ -135,6 +135,15 @@ impl Peers {
         proxied.map(|(node, _)| node.clone()).collect()
     }
 
+    /// Whether a member or a gateway can be told to slow its writers down. It is dialled if no stream stands.
+    pub(crate) fn takes_write_limits(&self, node: &NodeId) -> bool {
+        let link = self.link_for(node, 0);
+        if !link.is_up() {
+            link.call();
+        }
+        link.is_up() && link.knows_backpressure()
+    }
+
     /// Dials a member or a gateway. Returns whether nothing stands in its way, and else the last error if there is one yet.
     pub(crate) fn dial(&self, node: &NodeId) -> (bool, Option<String>) {
         let link = self.link_for(node, 0);
