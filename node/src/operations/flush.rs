@@ -113,8 +113,10 @@ impl Keyspaces {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let name = (view.me().clone(), self.flushes.fetch_add(1, Relaxed));
-        let (members, length) =
-            (Vec::from_iter(view.members().iter().map(|it| &it.node_id)), patience(options));
+        let peers = &self.replicas.peers;
+        let may_answer = |node: &&NodeId| *node == view.me() || peers.is_up(node) || peers.is_new(node);
+        let members = Vec::from_iter(view.members().iter().map(|it| &it.node_id).filter(may_answer));
+        let length = patience(options);
         let hold = self.hold_seals(members, HoldSeals { flush: name.clone(), length }, length / 4);
         let ((ticks, heard), held) = futures::join!(self.read_clocks(&view, deadline), hold);
         let told = held.iter().map(|(_, ticks)| *ticks).fold(ticks, u64::max);
