@@ -43,7 +43,9 @@ impl WriteOrder {
         let (entry, mark) = self.entry(key, write.tag);
         let last = entry.load(Relaxed);
         let is_followed = last != mark && last & KEY_BITS == mark & KEY_BITS;
-        (is_ordered && !is_followed && write.may_follow(winner))
+        // The answer does not tell whether the winner is a lock that was taken after this deletion had freed it.
+        let may_follow = if deletes { write.is_from_future(winner) } else { write.may_follow(winner) };
+        (is_ordered && !is_followed && may_follow)
             .then(|| just_above(winner, self.repeats.fetch_add(1, Relaxed)))?
     }
 
@@ -75,7 +77,8 @@ mod tests {
         let order = WriteOrder::new(0);
         order.begin(b"k", tag(5));
         assert!(is_repeated(&order, kv::Consistency::Quorum, 9, false));
-        assert!(is_repeated(&order, kv::Consistency::One, 9, true));
+        assert!(is_repeated(&order, kv::Consistency::One, 9_000, true));
+        assert!(!is_repeated(&order, kv::Consistency::Quorum, 9, true), "it may be a later lock");
         assert!(!is_repeated(&order, kv::Consistency::One, 9, false));
         assert!(!is_repeated(&order, kv::Consistency::Quorum, 5, false), "an edit has built on it");
     }

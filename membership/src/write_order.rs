@@ -15,7 +15,7 @@ use shoal_proto::types::{Tag, UnixMillis, WriterId};
 use std::time::Duration;
 
 /// Any two clocks may disagree by so much, whatever was measured.
-pub const ORDINARY_SKEW: Duration = Duration::from_millis(5);
+pub const ORDINARY_SKEW: Duration = Duration::from_millis(1);
 
 /// A write for which an owner has reported a winner.
 #[derive(Debug, Clone, Copy)]
@@ -32,11 +32,22 @@ impl Superseded {
     /// Whether the write with the tag `winner` may have been acknowledged before this one began.
     #[must_use]
     pub fn may_follow(&self, winner: Tag) -> bool {
+        self.took <= self.skew() || self.lead(winner) <= self.skew() || self.is_from_future(winner)
+    }
+
+    /// Whether the tag of `winner` proves that the clocks disagree.
+    #[must_use]
+    pub fn is_from_future(&self, winner: Tag) -> bool {
+        self.lead(winner) > self.took + self.skew()
+    }
+
+    fn skew(&self) -> Duration {
+        ORDINARY_SKEW + self.uncertainty
+    }
+
+    fn lead(&self, winner: Tag) -> Duration {
         let ticks = winner.ticks().saturating_sub(self.tag.ticks());
-        let ahead = Duration::from_micros(ticks.saturating_mul(1_000) / Tag::first_tick(UnixMillis(1)));
-        let skew = ORDINARY_SKEW + self.uncertainty;
-        // A tag from the future proves that the clocks disagree.
-        self.took <= skew || ahead <= skew || ahead > self.took + skew
+        Duration::from_micros(ticks.saturating_mul(1_000) / Tag::first_tick(UnixMillis(1)))
     }
 }
 
@@ -63,9 +74,9 @@ mod tests {
         let ms = Duration::from_millis;
         let follows = |took, uncertainty| {
             let write = Superseded { tag: at_ms(0), took: ms(took), uncertainty: ms(uncertainty) };
-            [1, 6, 40, 105, 106, 400].map(|ahead| write.may_follow(at_ms(ahead)))
+            [1, 2, 40, 101, 102, 400].map(|ahead| write.may_follow(at_ms(ahead)))
         };
-        assert_eq!(follows(2, 0), [true; 6]);
+        assert_eq!(follows(1, 0), [true; 6]);
         assert_eq!(follows(100, 0), [true, false, false, false, true, true]);
         assert_eq!(follows(100, 50), [true, true, true, false, false, true]);
     }
