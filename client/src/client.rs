@@ -389,7 +389,7 @@ impl Client {
                 let (op, kind) = tagged(op, cluster, seen);
                 let slot = ring::slot(key(&op));
                 let mut course = Course::new(cluster, op, kind, slot, (begun, patience), &mut span);
-                let answer = course.fetching(fetch).with_fallback(self.session.is_none()).run().await;
+                let answer = course.fetching(fetch).with_fallback(self.session.is_none()).run(self).await;
                 counters.latency.record(course.took());
                 if let Ok(answer) = &answer {
                     tags(answer).into_iter().flatten().for_each(|tag| cluster.heard.tag(tag));

@@ -9,7 +9,8 @@ use crate::node::{Node, Room};
 use crate::recent_writes::Written;
 use crate::retry::{self, ATTEMPTS, Kind, TagOrigin, Verdict};
 use crate::span::CallSpan;
-use crate::{ClientError, mutant};
+use crate::write_order::Repeat;
+use crate::{Client, ClientError, mutant};
 use shoal_membership::{hooks::sometimes, write_order::Superseded};
 use shoal_proto::types::Tag;
 use shoal_proto::wire::kv::v1::{Consistency, operation::Op};
@@ -150,16 +151,16 @@ impl<'a> Course<'a> {
     }
 
     /// Goes on until an attempt is answered, nothing more can be tried, or the time is up.
-    pub(crate) async fn run(&mut self) -> Result<Answer, ClientError> {
+    pub(crate) async fn run(&mut self, client: &Client) -> Result<Answer, ClientError> {
         let answer = self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet.take()))?;
-        match self.repeat_tag(&answer) {
-            Some(tag) => Box::pin(self.repeat(tag, answer)).await,
+        match self.repeat_after(&answer) {
+            Some(repeat) => Box::pin(self.repeat(client, repeat, answer)).await,
             None => Ok(answer),
         }
     }
 
-    /// The tag under which a write is sent again, because it has lost to one that may be earlier.
-    fn repeat_tag(&self, answer: &Answer) -> Option<Tag> {
+    /// How a write is sent again, because it has lost to one that may be earlier.
+    fn repeat_after(&self, answer: &Answer) -> Option<Repeat> {
         (self.kind == Kind::Tagged(TagOrigin::Client) && !mutant::active("client_loses_to_earlier_write"))
             .then_some(())?;
         let outcome = outcome(answer).filter(|outcome| outcome.superseded_by != 0)?;
@@ -168,8 +169,23 @@ impl<'a> Course<'a> {
         self.cluster.write_order.repeat(key(&self.op), write, &outcome, matches!(self.op, Op::Delete(_)))
     }
 
-    /// Sends a write again under `tag`, after its `first` answer.
-    async fn repeat(&mut self, tag: Tag, first: Answer) -> Result<Answer, ClientError> {
+    /// Sends a write again, after its `first` answer.
+    async fn repeat(
+        &mut self,
+        client: &Client,
+        repeat: Repeat,
+        first: Answer,
+    ) -> Result<Answer, ClientError> {
+        let (tag, key) = (repeat.tag, key(&self.op).clone());
+        if let Some(winner) = repeat.plain_winner {
+            let patience = self.deadline.saturating_duration_since(Instant::now()) / 2;
+            // Where the client cannot tell, a value that outlives its deletion is the greater harm.
+            let is_other = client.holds_write(&key, winner, patience, self.span).await == Some(false);
+            self.woken = Instant::now();
+            if is_other || self.cluster.write_order.is_followed(&key, repeat.first) {
+                return Ok(first);
+            }
+        }
         sometimes("client's write repeated above an earlier one");
         self.cluster.heard.tag(tag);
         let mut op = self.op.clone();

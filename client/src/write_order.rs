@@ -17,6 +17,17 @@ pub(crate) struct WriteOrder {
     repeats: AtomicU64,
 }
 
+/// The second attempt at a write.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Repeat {
+    /// The tag of the first.
+    pub(crate) first: Tag,
+    pub(crate) tag: Tag,
+    /// It is sent only if the key holds the plain write with this tag. The answer to a deletion does not tell whether its winner is a
+    /// lock that was taken after the deletion had freed it.
+    pub(crate) plain_winner: Option<Tag>,
+}
+
 impl WriteOrder {
     /// `seed` sets its repeats apart from those of other clients.
     pub(crate) fn new(seed: u64) -> Self {
@@ -29,24 +40,28 @@ impl WriteOrder {
         entry.store(mark, Relaxed);
     }
 
-    /// The tag under which a `write` of `key` is sent again after this `outcome`, if it is.
+    /// How a `write` of `key` is sent again after this `outcome`, if it is.
     pub(crate) fn repeat(
         &self,
         key: &[u8],
         write: Superseded,
         outcome: &Outcome,
         deletes: bool,
-    ) -> Option<Tag> {
+    ) -> Option<Repeat> {
         let winner = Tag::from_bits(outcome.superseded_by).filter(|winner| *winner > write.tag)?;
         let level = kv::Consistency::level(outcome.reached).ok()??;
         let is_ordered = (deletes && !outcome.degraded) || level.is_quorum(outcome.asked as usize);
-        let (entry, mark) = self.entry(key, write.tag);
+        (is_ordered && !self.is_followed(key, write.tag) && write.may_follow(winner)).then_some(())?;
+        let tag = just_above(winner, self.repeats.fetch_add(1, Relaxed))?;
+        let may_free_lock = deletes && !write.is_from_future(winner);
+        Some(Repeat { first: write.tag, tag, plain_winner: may_free_lock.then_some(winner) })
+    }
+
+    /// Whether this client has begun another write of `key` since the one with `tag`.
+    pub(crate) fn is_followed(&self, key: &[u8], tag: Tag) -> bool {
+        let (entry, mark) = self.entry(key, tag);
         let last = entry.load(Relaxed);
-        let is_followed = last != mark && last & KEY_BITS == mark & KEY_BITS;
-        // The answer does not tell whether the winner is a lock that was taken after this deletion had freed it.
-        let may_follow = if deletes { write.is_from_future(winner) } else { write.may_follow(winner) };
-        (is_ordered && !is_followed && may_follow)
-            .then(|| just_above(winner, self.repeats.fetch_add(1, Relaxed)))?
+        last != mark && last & KEY_BITS == mark & KEY_BITS
     }
 
     fn entry(&self, key: &[u8], tag: Tag) -> (&AtomicU64, u64) {
@@ -69,7 +84,7 @@ mod tests {
         let superseded_by = tag(winner).to_bits();
         let outcome = Outcome { reached: level.into(), asked: 3, superseded_by, ..Outcome::default() };
         let write = Superseded { tag: tag(5), took: Duration::ZERO, uncertainty: Duration::ZERO };
-        order.repeat(b"k", write, &outcome, deletes).is_some()
+        order.repeat(b"k", write, &outcome, deletes).is_some_and(|repeat| repeat.plain_winner.is_none())
     }
 
     #[test]

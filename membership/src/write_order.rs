@@ -11,7 +11,7 @@
 //!
 //! **Cost:** a write that loses a close race on most owners takes a second round trip.
 
-use shoal_proto::types::{Tag, UnixMillis, WriterId};
+use shoal_proto::types::{Tag, UnixMillis, Version, WriterId};
 use std::time::Duration;
 
 /// Any two clocks may disagree by so much, whatever was measured.
@@ -33,6 +33,19 @@ impl Superseded {
     #[must_use]
     pub fn may_follow(&self, winner: Tag) -> bool {
         self.took <= self.skew() || self.lead(winner) <= self.skew() || self.is_from_future(winner)
+    }
+
+    /// The same for a caller that knows what the `winner` is, and whether this write `deletes`.
+    ///
+    /// The first attempt may have freed a lock, and others may have taken and freed it since. A repeat would free it under its next holder.
+    /// So it passes an edit only if the clocks disagree, and a deletion passes no tombstone.
+    #[must_use]
+    pub fn may_pass(&self, winner: &Version, deletes: bool) -> bool {
+        match winner.ballot() {
+            _ if deletes && winner.dead => false,
+            Some(_) => self.is_from_future(winner.tag),
+            None => self.may_follow(winner.tag),
+        }
     }
 
     /// Whether the tag of `winner` proves that the clocks disagree.
@@ -64,6 +77,7 @@ pub fn just_above(winner: Tag, spread: u64) -> Option<Tag> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use shoal_proto::types::{Entry, Value};
 
     fn at_ms(ms: u64) -> Tag {
         Tag::from_ticks(Tag::first_tick(UnixMillis(1_000 + ms)), WriterId::member(1).unwrap()).unwrap()
@@ -79,6 +93,18 @@ mod tests {
         assert_eq!(follows(1, 0), [true; 6]);
         assert_eq!(follows(100, 0), [true, false, false, false, true, true]);
         assert_eq!(follows(100, 50), [true, true, true, false, false, true]);
+    }
+
+    #[test]
+    fn a_deletion_passes_no_tombstone_and_a_lock_only_if_the_clocks_disagree() {
+        let write = Superseded { tag: at_ms(0), took: Duration::ZERO, uncertainty: Duration::ZERO };
+        let passes = |ahead| {
+            let (tag, value) = (at_ms(ahead), Value::new("v").unwrap());
+            let lock = Entry::edit(tag, at_ms(ahead + 1), Some((value.clone(), None)));
+            [Entry::live(tag, 0, None, value), lock, Entry::tombstone(tag)]
+                .map(|winner| write.may_pass(&winner.rank(), true))
+        };
+        assert_eq!([passes(1), passes(2)], [[true, false, false], [true, true, false]]);
     }
 
     proptest! {

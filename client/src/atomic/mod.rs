@@ -9,7 +9,7 @@ pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versione
 
 use crate::timeline::{self, OpenCall};
 use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms, span::CallSpan};
-use shoal_proto::types::{Key, Value};
+use shoal_proto::types::{Key, Tag, Value};
 use shoal_proto::wire::atomic::v1::{
     self as wire, compare_and_set, perform_request::Operation, perform_response::Answer,
 };
@@ -171,6 +171,21 @@ impl Client {
         options: &CallOptions,
     ) -> Result<Answer, ClientError> {
         self.attempt(key, operation, options).await?.ok_or_else(mismatch)
+    }
+
+    /// Whether `key` holds the value of the plain write with `tag`, as a step of another call. `None` if the read fails.
+    pub(crate) async fn holds_write(
+        &self,
+        key: &[u8],
+        tag: Tag,
+        patience: Duration,
+        span: &mut CallSpan,
+    ) -> Option<bool> {
+        let (key, read) = (Key::new(key.to_vec()).ok()?, Operation::Read(wire::Read::default()));
+        match attempts::run(self, key, read, patience, span).await {
+            Ok(Some(Answer::Found(found))) => Some(found.revision == tag.to_bits()),
+            _ => None,
+        }
     }
 
     /// Sends `operation` until a node answers it.

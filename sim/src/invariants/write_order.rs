@@ -42,9 +42,7 @@ fn has_lost(write: &Operation, tag: Tag, winner: Tag) -> bool {
     // Whole milliseconds are compared, and the coordinator adds its uncertainty, which is about a round trip.
     let ahead = winner.millis().saturating_since(tag.millis());
     let took = Duration::from_micros(write.end.0 - write.start.0);
-    // A client that routes by itself repeats a deletion only above a tag of the future.
-    let least = if write.is_deletion() && write.via.is_none() { Duration::ZERO } else { ORDINARY_SKEW };
-    let looks_later = took > least && (least..=2 * (took + ORDINARY_SKEW)).contains(&ahead);
+    let looks_later = took > ORDINARY_SKEW && (ORDINARY_SKEW..=2 * (took + ORDINARY_SKEW)).contains(&ahead);
     tag < winner && !has_third_winner && !looks_later
 }
 

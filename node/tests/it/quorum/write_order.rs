@@ -116,11 +116,11 @@ async fn a_slow_write_does_not_pass_one_that_began_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_passes_no_edit() {
+async fn a_deletion_passes_the_edit_of_an_earlier_write() {
     let cluster = with_gateway().await;
     let later = async |key: &str| {
         check(&mut cluster.connect(0).await, &format!("APPEND {key} er"), "5").await;
         ask(&mut cluster.connect(GATEWAY).await, &format!("CL QUORUM DEL {key}")).await;
     };
-    assert_eq!(after_write_from_the_future(&cluster, later).await, "older");
+    assert_eq!(after_write_from_the_future(&cluster, later).await, "nil");
 }

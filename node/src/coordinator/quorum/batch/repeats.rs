@@ -2,9 +2,6 @@
 //!
 //! [`write_order`] has the rule. A tag that a client has made keeps its place, and the Rust client repeats its own writes. At
 //! LINEARIZABLE the tag lies above all earlier ones anyway. So does a change of expiry, which builds on what a quorum holds.
-//!
-//! **Rejected:** repeating above an edit, or a deletion above a tombstone. The first attempt may have freed a lock, and others may have
-//! taken and freed it since. The repeat would then free it under its next holder.
 
 use super::{Driver, Job, writes::Writing};
 use crate::{
@@ -32,9 +29,8 @@ impl Driver<'_, '_> {
         let write = Superseded { tag, took, uncertainty: local.time.uncertainty() };
         // The tags of one member ascend. Gateways may share an id.
         let is_own = winner.tag.writer() == tag.writer() && !tag.writer().is_client();
-        let may_pass = winner.ballot().is_none() && !(winner.dead && writing.change.rank().dead);
         let may_follow = self.request.options.clients_tag().is_some()
-            || (may_pass && !is_own && write.may_follow(winner.tag));
+            || (!is_own && write.may_pass(winner, writing.change.rank().dead));
         writing.attempt.meet(place, may_follow.then_some(winner.tag), order);
     }
 
