@@ -10,6 +10,7 @@ pub const SITUATIONS: &[&str] = &[
     "blocking repair",
     "call hedged",
     "call repeated",
+    "change of expiry beside a first edit",
     "change of members begun",
     "change of members finished",
     "change of members given up",

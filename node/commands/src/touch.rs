@@ -2,12 +2,14 @@
 
 use crate::{Item, ProgramError, Workspace, number::integer, table::prelude::*};
 use bytes::Bytes;
-use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value};
+use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value, Version};
 use std::ops::RangeInclusive;
 
 const NAME: &str = "SHOAL.TOUCH";
+const REPEAT: &str = "SHOAL.RETOUCH";
 
-pub(crate) const COMMANDS: &[Command] = &[Command::internal(NAME, 6, Event::EXPIRY, touch)];
+pub(crate) const COMMANDS: &[Command] =
+    &[Command::internal(NAME, 6, Event::EXPIRY, touch), Command::internal(REPEAT, 5, Event::EXPIRY, retouch)];
 
 /// Orders expiries: no expiry is the latest.
 #[must_use]
@@ -29,6 +31,14 @@ pub fn program(
 ) -> Program {
     let numbers = [rank(expires_at), *replaceable.start(), *replaceable.end(), reads.into()];
     Program::on(key, NAME, numbers.map(|number| number.to_string().into()))
+}
+
+/// Makes a plain `change` of expiry again if an edit has outranked it, and has kept the expiry that it `replaced`.
+#[doc(hidden)]
+#[must_use]
+pub fn repeat(key: Key, change: &Version, replaced: Option<UnixMillis>) -> Program {
+    let numbers = [rank(change.expires_at), rank(replaced), change.stamp().to_bits().cast_signed()];
+    Program::on(key, REPEAT, numbers.map(|number| number.to_string().into()))
 }
 
 /// The result of [`program`] for a key that had a value.
@@ -92,4 +102,21 @@ fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
         Output::Bulk(value.into_bytes()),
         Output::Integer(revision.map_or(0, Tag::to_bits).cast_signed()),
     ]))
+}
+
+/// `SHOAL.RETOUCH key rank replaced stamp`
+fn retouch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let (key, number) = (&arguments[1], |at: usize| integer(&arguments[at]));
+    let (tag, revision) = (workspace.first_tag, workspace.revision(key)?);
+    // A value that was written after the change keeps its own expiry.
+    let is_outranked = revision != tag && tag < Tag::from_bits(number(4)?.cast_unsigned());
+    let (wanted, replaced) = (expiry(number(2)?), expiry(number(3)?));
+    if let Some(item) = workspace.item(key)?.cloned()
+        && is_outranked
+        && item.expires_at == replaced
+        && wanted != replaced
+    {
+        workspace.set(key, Item { expires_at: wanted, ..item })?;
+    }
+    Ok(Output::Nil)
 }

@@ -496,8 +496,12 @@ impl LocalReplica {
     ) -> Result<WriteAnswer, Refusal> {
         self.share_seed(view);
 
-        let answer = self.put(view, vnode, key, entry, kind, now)?;
-        self.after_put(view, vnode, key, &entry.rank()).map(|()| answer)
+        let (mut answer, version) = (self.put(view, vnode, key, entry, kind, now)?, entry.rank());
+        if kind.0 == Cause::User && (1..Version::EDIT).contains(&version.touch) {
+            let edit = self.acceptor().check_expiry((vnode, key), &version, kind.1 == Holders::Quorum, now);
+            answer.superseded_by = answer.superseded_by.max(edit);
+        }
+        self.after_put(view, vnode, key, &version).map(|()| answer)
     }
 
     /// Stores a client's change of expiry without its value, where the store [can](Store::renew).
@@ -515,8 +519,10 @@ impl LocalReplica {
         let is_renewed = self.vnodes.trust(vnode) > Trust::Starting
             && !self.is_gone(view, key.as_bytes(), version.tag)
             && self.store.renew(vnode, key, version, holders, now);
-        let answer = WriteAnswer { superseded_by: None, was_live: true };
-        is_renewed.then(|| self.after_put(view, vnode, key, version).map(|()| answer))
+        is_renewed.then(|| {
+            let superseded_by = self.acceptor().check_expiry((vnode, key), version, is_above_one, now);
+            self.after_put(view, vnode, key, version).map(|()| WriteAnswer { superseded_by, was_live: true })
+        })
     }
 
     /// Tells the leases of a write, and refuses it if its owners have changed meanwhile.

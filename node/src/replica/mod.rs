@@ -65,8 +65,8 @@ pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub use paxos::Promises;
 pub(crate) use paxos::{
-    Authority, Base, COMMITTED_KEY, FenceCheck, LeaderLease, OwnPromise, ReceiptRoom, Sent, Term,
-    edited_keys, is_calm, is_large_output, precedes,
+    Authority, Base, COMMITTED_KEY, FenceCheck, LeaderLease, MissedExpiry, OwnPromise, ReceiptRoom, Sent,
+    Term, edited_keys, is_calm, is_large_output, precedes,
 };
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};

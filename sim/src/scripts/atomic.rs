@@ -108,6 +108,12 @@ pub(super) const SCRIPTS: &[Script] = &[
     // An edit ranks above all that is gone, and below every write that it has not seen.
     script("write-after-an-edit", &["edit_with_new_tag"])
         .moves(|| vec![leap(), losing(&[C], ALL, call(A, COUNT)), call(C, WRITE), call(B, Read)]),
+    // B accepts a guess only after A and C have stored a change of expiry.
+    script("expiry-beside-the-first-edit", &["lose_expiry_to_first_edit"]).timeout(2_000).moves(|| {
+        let changed = call(C, Expire(Some(Duration::from_secs(1))));
+        let both = [slow::<B, 35>(), begin(A, COUNT), ms(2), changed, answered(), prompt(B)].concat();
+        vec![call(A, WRITE), ms(100), losing(&[C], GUESSES, both), ms(7_000), call(A, Read)]
+    }),
     script("edit-after-a-flush", &["edit_under_flush"])
         .moves(|| vec![call(A, Flush), call(A, COUNT), call(A, COUNT)]),
     // Only C still holds the tombstone.

@@ -20,20 +20,26 @@ use crate::{
     pubsub::Bus,
     quota::Quotas,
     region::Regions,
-    replica::{Done, Forwarded, Leads, Loads, Replicas},
+    replica::{Done, Forwarded, Leads, Loads, MissedExpiry, Replicas},
 };
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
-use shoal_commands::{TimeLimit, program::Call};
+use shoal_commands::{TimeLimit, program::Call, touch};
 use shoal_peer::round::RoundResult;
-use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Trust, UnixMillis, Vnode};
+use shoal_proto::types::{
+    Decision, OperationNumber, Refusal, ReplicaAnswer, Setback, Tag, Trust, UnixMillis, Vnode,
+};
 use std::{
     mem,
+    panic::AssertUnwindSafe,
     sync::{Arc, OnceLock, Weak},
     task::Waker,
     time::Duration,
 };
 use tokio::time::Instant;
+
+/// The time of an operation that no client waits for.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Leads whatever it is sent. Two leaders of one vnode cost further rounds, never a wrong answer.
 pub(in crate::coordinator) struct Leader {
@@ -179,7 +185,7 @@ impl Leader {
             },
         };
         let lanes = (0..replicas.local.lanes().count()).map(lane).map(CachePadded::new).collect();
-        Arc::new_cyclic(|itself| Self {
+        let leader = Arc::new_cyclic(|itself| Self {
             replicas,
             hints,
             metrics,
@@ -191,7 +197,29 @@ impl Leader {
             replication: Replication::default(),
             lanes,
             itself: itself.clone(),
-        })
+        });
+        let itself = leader.itself.clone();
+        leader.replicas.local.lanes().on_missed_expiry.get_or_init(|| {
+            AssertUnwindSafe(Box::new(move |missed| {
+                itself.upgrade().iter().for_each(|leader| leader.repeat_expiry(&missed))
+            }))
+        });
+        leader
+    }
+
+    /// Makes a change of expiry again that a round of this node has missed. Later operations of its client queue behind it.
+    fn repeat_expiry(&self, &MissedExpiry { ballot, key, change, replaced }: &MissedExpiry<'_>) {
+        let (view, now) = (self.replicas.local.cluster.view(), self.replicas.local.now());
+        let is_own = self.writer(&view) == Some(ballot.writer());
+        let Some(id) = is_own.then(|| self.next_tag(&view, now)).flatten() else { return };
+        self.lead(Forwarded {
+            program: Arc::new(touch::repeat(key.clone(), change, replaced)),
+            number: OperationNumber { id: id.to_bits().into(), issued: id.millis(), is_repeat: false },
+            is_at_one: false,
+            origin: None,
+            deadline: Instant::now() + REPEAT_TIMEOUT,
+            done: Done::new(drop),
+        });
     }
 
     #[inline]

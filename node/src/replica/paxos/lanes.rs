@@ -1,7 +1,7 @@
 //! Divides the vnodes into *lanes*, each on a core of its own. Rounds in different lanes share no lock.
 
 use super::{
-    LeaderLease, Promises,
+    LeaderLease, MissedExpiry, Promises,
     outputs::{LargeOutputs, is_large_output},
     receipt_log::CHUNK_BYTES,
 };
@@ -11,11 +11,12 @@ use parking_lot::{Mutex, MutexGuard};
 use shoal_proto::types::{Accept, Receipt, Tag, UnixMillis, Vnode, WriterId};
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::Arc,
+    fmt,
+    panic::AssertUnwindSafe,
+    sync::{Arc, OnceLock},
 };
 
 /// This owner's locks and promises.
-#[derive(Debug)]
 pub(crate) struct Lanes {
     each: Box<[CachePadded<Lane>]>,
     /// The lane of each full chunk of receipts, the oldest first. So one busy lane can use the room of all.
@@ -23,6 +24,17 @@ pub(crate) struct Lanes {
     large_outputs: Mutex<LargeOutputs>,
     /// The last lease that each leader has asked for, with its name. It is taken before the locks of a lane.
     pub(super) leader_leases: Mutex<BTreeMap<WriterId, (Tag, LeaderLease)>>,
+    /// Tells this node's leader.
+    pub(crate) on_missed_expiry: OnceLock<OnMissedExpiry>,
+}
+
+/// The released `VnodeStates` contains it, and is unwind safe.
+type OnMissedExpiry = AssertUnwindSafe<Box<dyn Fn(MissedExpiry<'_>) + Send + Sync>>;
+
+impl fmt::Debug for Lanes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lanes").field("each", &self.each).finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +57,7 @@ impl Lanes {
             full_chunks: Mutex::default(),
             large_outputs: Mutex::default(),
             leader_leases: Mutex::default(),
+            on_missed_expiry: OnceLock::new(),
         }
     }
 

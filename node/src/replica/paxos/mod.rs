@@ -8,6 +8,7 @@
 //! - `in_place`: edits that wait for no other owner
 //! - `leadership`: the leases that allow them
 //! - `unconfirmed`: those of them that no other owner has stored yet
+//! - `missed_expiry`: changes of expiry that a round has not seen
 //! - `batch`: unpacks the messages of rounds from a batch
 //!
 //! It remembers in `promises`, `transactions`, `tails`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
@@ -18,6 +19,7 @@ mod in_place;
 mod lanes;
 mod leader_lease;
 mod leadership;
+mod missed_expiry;
 mod outputs;
 mod promises;
 mod receipt_log;
@@ -33,6 +35,7 @@ pub(crate) use acceptor::{FenceCheck, keys as edited_keys};
 pub(crate) use in_place::{Authority, Base};
 pub(super) use lanes::{Lanes, lane_of};
 pub(crate) use leader_lease::LeaderLease;
+pub(crate) use missed_expiry::MissedExpiry;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub use promises::Promises;
 pub(crate) use promises::{Term, precedes};

@@ -164,3 +164,27 @@ async fn an_expiry_beyond_the_last_instant_is_kept_until_then_at_every_frontend(
 async fn expires_at(client: &mut MultiplexedConnection, key: &str) -> i64 {
     ask(client, &["PEXPIRETIME", key]).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_expiry_beside_the_first_edit_is_not_lost() {
+    let cluster = start().await;
+    let [mut editor, mut changer] = [cluster.connect(0).await, cluster.connect(1).await];
+    for (turn, level) in ["ONE", "QUORUM"].into_iter().cycle().take(400).enumerate() {
+        let (key, persists) = (&format!("k{turn}"), turn % 8 >= 6);
+        let _: () = ask(&mut editor, &["CL", "ALL", "SET", key, "1"]).await;
+        let change = async {
+            assert!(ask::<bool>(&mut changer, &["CL", level, "EXPIRE", key, "5000"]).await);
+            if persists {
+                let _: bool = ask(&mut changer, &["CL", level, "PERSIST", key]).await;
+            }
+        };
+        let increment = ["INCR", key];
+        assert_eq!(tokio::join!(ask::<i64>(&mut editor, &increment), change).0, 2);
+        let mut has_changed =
+            async || (ask::<i64>(&mut editor, &["CL", "ALL", "TTL", key]).await > 0) != persists;
+        match level {
+            "ONE" => eventually(&format!("the expiry of {key} stands"), &mut has_changed).await,
+            _ => assert!(has_changed().await, "{key}"),
+        }
+    }
+}
