@@ -52,15 +52,15 @@ pub(crate) fn without_cold_keys(view: &ClusterView, vnode: Vnode) -> Owners {
     view.owners(vnode).iter().copied().filter(|owner| !keepers.contains(owner)).collect()
 }
 
-/// The role of `member` in `vnode`. It prepares for its role while it rebuilds, and before a change of members ends.
-pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16) -> Role {
+/// The role of `member` in `vnode`. It prepares for its role while it rebuilds, and before a change of members ends. It stands
+/// in for no owner that is `unknown`: right after a start gossip believes no other member.
+pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16, unknown: &[u16]) -> Role {
     let handover = view.record().and_then(|record| record.handover());
     let rows = std::iter::once(view.owners(vnode)).chain(handover.map(|it| it.table.row(vnode)));
     let roles = rows.filter_map(|row| {
-        // It stands in for nobody while it is not ready. Right after a start gossip believes no other member, and the node would fill
-        // up with their cold keys in the place of its own.
-        let candidates =
-            row.iter().copied().filter(|it| !serves(view, member) || will_serve(view, vnode, *it));
+        // It stands in for nobody while it is not ready. It would fill up with their cold keys in the place of its own.
+        let candidates = (row.iter().copied())
+            .filter(|it| !serves(view, member) || will_serve(view, vnode, *it) || unknown.contains(it));
         keepers(view, candidates).zip([Role::Home, Role::Partner]).find(|(keeper, _)| *keeper == member)
     });
     roles.map(|(_, role)| role).min().unwrap_or(Role::Other)
@@ -157,10 +157,18 @@ mod tests {
 
     #[test]
     fn an_owner_prepares_to_become_the_home_but_not_to_stand_in_for_a_new_owner() {
-        assert_eq!(role(&changing(&[1, 2, 0], &[0, 1, 2]).view(), Vnode(0), 0), Role::Home);
+        assert_eq!(role(&changing(&[1, 2, 0], &[0, 1, 2]).view(), Vnode(0), 0, &[]), Role::Home);
         let cluster = changing(&[1, 2, 0], &[3, 0, 2]);
         cluster.observe_reachable(&node_id(3), false);
-        assert_eq!(role(&cluster.view(), Vnode(0), 0), Role::Partner);
+        assert_eq!(role(&cluster.view(), Vnode(0), 0, &[]), Role::Partner);
+    }
+
+    #[test]
+    fn a_newcomer_stands_in_for_no_owner_that_gossip_has_yet_to_believe() {
+        let cluster = changing(&[1, 2, 3], &[1, 2, 0]);
+        [1, 2].into_iter().for_each(|owner| cluster.observe_reachable(&node_id(owner), false));
+        let roles = [&[][..], &[2], &[1, 2]].map(|unknown| role(&cluster.view(), Vnode(0), 0, unknown));
+        assert_eq!(roles, [Role::Home, Role::Partner, Role::Other]);
     }
 
     #[test]
@@ -173,7 +181,7 @@ mod tests {
     #[test]
     fn the_next_owners_stand_in_for_one_that_does_not_serve_while_that_prepares_for_its_role() {
         let cluster = cluster_of(5, 3, 4);
-        let roles = || [0, 1, 2].map(|member| role(&cluster.view(), Vnode(0), member));
+        let roles = || [0, 1, 2].map(|member| role(&cluster.view(), Vnode(0), member, &[]));
         cluster.set_ready(true);
         assert_eq!(roles(), [Role::Home, Role::Partner, Role::Other]);
         assert_eq!(without_cold_keys(&cluster.view(), Vnode(0))[..], [2]);
@@ -181,6 +189,6 @@ mod tests {
         assert_eq!(roles(), [Role::Home, Role::Home, Role::Partner]);
         cluster.observe_reachable(&node_id(1), false);
         assert_eq!(home(&cluster.view(), Vnode(0)), Some(2));
-        assert_eq!(role(&cluster.view(), Vnode(0), 1), Role::Partner, "it does not serve either");
+        assert_eq!(role(&cluster.view(), Vnode(0), 1, &[]), Role::Partner, "it does not serve either");
     }
 }

@@ -3,6 +3,7 @@
 use super::{IDLE, TIMEOUT};
 use crate::replica::{Replicas, Role, owners, pacing::rest_after};
 use futures::future::{join, join_all};
+use shoal_membership::ClusterView;
 use shoal_peer::message::{LacksEvicted, PeerError};
 use std::collections::BTreeMap;
 use tokio::sync::watch;
@@ -12,7 +13,10 @@ pub(super) async fn follow(replicas: &Replicas) {
     join(follow_views(replicas, has_old_nodes), find_old_nodes(replicas, found)).await;
 }
 
-async fn follow_views(Replicas { local, .. }: &Replicas, mut has_old_nodes: watch::Receiver<bool>) {
+async fn follow_views(
+    replicas @ Replicas { local, peers }: &Replicas,
+    mut has_old_nodes: watch::Receiver<bool>,
+) {
     let mut views = local.cluster.subscribe();
     loop {
         let view = views.borrow_and_update().clone();
@@ -22,16 +26,27 @@ async fn follow_views(Replicas { local, .. }: &Replicas, mut has_old_nodes: watc
             true => Role::Partner,
             false => Role::Other,
         };
+        let unknown = unknown_members(replicas, &view);
         if let Some(me) = view.my_index().filter(|_| view.members().len() > 1 || local.store.has_regions()) {
-            local.store.share_keys(|vnode| owners::role(&view, vnode, me).min(least));
+            local.store.share_keys(|vnode| owners::role(&view, vnode, me, &unknown).min(least));
         }
         tokio::select! {
             biased;
             Ok(()) = views.changed() => {}
             Ok(()) = has_old_nodes.changed() => {}
+            () = peers.cores.ticks.next(IDLE), if !unknown.is_empty() => {}
             else => return,
         }
     }
+}
+
+/// The members that gossip does not believe alive, although this node reaches them or has only begun to dial them.
+fn unknown_members(replicas: &Replicas, view: &ClusterView) -> Vec<u16> {
+    let may_live =
+        |member| replicas.lives(view, member) || replicas.peers.is_new(&view.member(member).node_id);
+    (0..view.members().len() as u16)
+        .filter(|member| !view.member(*member).live && may_live(*member))
+        .collect()
 }
 
 /// Once the cluster evicts, tells whether a living member or gateway runs 0.1.4. It asks each start of a node with a call that 0.1.4 lacks.
