@@ -743,6 +743,8 @@ impl Driver {
         let mut dead = Owners::from_slice(&goal.targets);
         dead.retain(|owner| !self.leader.replicas.lives(view, *owner));
         let mut origins = batch.lagging.clone();
+        // The members may have changed since those were noted.
+        origins.retain(|owner| goal.targets.contains(owner));
         let coordinators = waiting.iter().filter_map(|it| Some(view.record()?.index_of(it.origin.as_ref()?)));
         for origin in
             coordinators.flat_map(|coordinator| read_first_by(view, batch.vnode, coordinator)).flatten()
