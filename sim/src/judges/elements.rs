@@ -100,9 +100,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
                 expected.may_be_missed();
             }
             expected.is_spared = !may_miss && !is_flushed;
-            // With regions, only `DEL` removes a key that it finds evicted.
-            let is_idle = command.answer == Answer::Missing && !entry.text.contains(" DEL ");
-            if is_idle && may_miss && !run.plan.shape.regions.is_empty() {
+            if may_miss && leaves_evicted_key(run, entry, command) {
                 return None;
             }
             let (promise, element) = expected.judge(command.call, &command.answer).err()?;
@@ -111,6 +109,11 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
         })
     };
     run.commands().filter_map(check_key).collect()
+}
+
+/// With regions, only `DEL` removes a key that it finds evicted.
+pub(super) fn leaves_evicted_key(run: &Run, entry: &Entry, command: &Command) -> bool {
+    command.answer == Answer::Missing && !entry.text.contains(" DEL ") && !run.plan.shape.regions.is_empty()
 }
 
 /// A call on a key.

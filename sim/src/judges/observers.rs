@@ -8,7 +8,7 @@
 
 use super::{
     Run,
-    elements::{Answer, Call, Command},
+    elements::{Answer, Call, Command, leaves_evicted_key},
 };
 use crate::{invariants::Violation, plan::Episode, timeline::Entry};
 
@@ -58,6 +58,7 @@ pub(super) fn check(run: &Run) -> Vec<Violation> {
                     }
                     was_everywhere &= *call != Call::Touch || command.is_everywhere;
                 }
+                Call::Delete if leaves_evicted_key(run, entry, command) => {}
                 Call::Delete => {
                     gone_since = gone_since.or(std::mem::take(&mut was_everywhere).then_some(entry))
                 }
