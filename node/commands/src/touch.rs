@@ -108,7 +108,7 @@ fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
 fn retouch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let (key, number) = (&arguments[1], |at: usize| integer(&arguments[at]));
     let (tag, revision) = (workspace.first_tag, workspace.revision(key)?);
-    // A value that was written after the change keeps its own expiry.
+    // A plain value that was written after the change keeps its own expiry.
     let is_outranked = revision != tag && tag < Tag::from_bits(number(4)?.cast_unsigned());
     let (wanted, replaced) = (expiry(number(2)?), expiry(number(3)?));
     if let Some(item) = workspace.item(key)?.cloned()

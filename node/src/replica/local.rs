@@ -497,9 +497,10 @@ impl LocalReplica {
         self.share_seed(view);
 
         let (mut answer, version) = (self.put(view, vnode, key, entry, kind, now)?, entry.rank());
-        if kind.0 == Cause::User && (1..Version::EDIT).contains(&version.touch) {
-            let edit = self.acceptor().check_expiry((vnode, key), &version, kind.1 == Holders::Quorum, now);
-            answer.superseded_by = answer.superseded_by.max(edit);
+        if kind.0 == Cause::User
+            && let Some(edit) = self.acceptor().check_expiry((vnode, key), &version)
+        {
+            answer.superseded_by = answer.superseded_by.max((kind.1 == Holders::Quorum).then_some(edit));
         }
         self.after_put(view, vnode, key, &version).map(|()| answer)
     }
@@ -520,7 +521,7 @@ impl LocalReplica {
             && !self.is_gone(view, key.as_bytes(), version.tag)
             && self.store.renew(vnode, key, version, holders, now);
         is_renewed.then(|| {
-            let superseded_by = self.acceptor().check_expiry((vnode, key), version, is_above_one, now);
+            let superseded_by = self.acceptor().check_expiry((vnode, key), version).filter(|_| is_above_one);
             self.after_put(view, vnode, key, version).map(|()| WriteAnswer { superseded_by, was_live: true })
         })
     }

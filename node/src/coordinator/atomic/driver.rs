@@ -272,6 +272,7 @@ impl Driver {
                     if let Some(mut flight) =
                         self.flight(vnode).take_if(|it| it.round.terms.ballot.tag == ballot)
                     {
+                        proposal.iter().for_each(|it| self.note_first_edits(vnode, ballot, it));
                         flight.round.propose(proposal, now);
                         self.advance(flight, now);
                     }
@@ -864,6 +865,7 @@ impl Driver {
             let brief = Circumstances { time_limit, must_be_brief: true, ..circumstances() };
             let proposal = propose(&evidence, operations.clone(), brief, |key| flush_of(view, key));
             if !proposal.decisions.is_empty() {
+                self.note_first_edits(vnode, evidence.ballot.tag, &proposal);
                 return round.propose(Some(proposal), now);
             }
         }
@@ -878,6 +880,18 @@ impl Driver {
         tokio::spawn(async move {
             leader.tell(vnode, News::Proposed(vnode, ballot, leader.compute(true, left, work).await))
         });
+    }
+
+    #[inline]
+    fn note_first_edits(&self, vnode: Vnode, ballot: Tag, proposal: &Proposal) {
+        for (key, base) in &proposal.first_edits {
+            self.leader.replicas.local.acceptor().note_first_edit(
+                (vnode, key),
+                ballot,
+                *base,
+                self.now.millis,
+            );
+        }
     }
 
     /// It is read after the promises: these may have missed a tombstone that was just dropped.

@@ -310,7 +310,7 @@ impl Leader {
         self.replicas.local.clock.tick(now, self.writer(view)?)
     }
 
-    pub(super) fn writer(&self, view: &ClusterView) -> Option<WriterId> {
+    fn writer(&self, view: &ClusterView) -> Option<WriterId> {
         writer(view, view.my_index()?, self.regions.get())
     }
 }

@@ -208,10 +208,9 @@ impl Leader {
     }
 
     /// Makes a change of expiry again that a round of this node has missed. Later operations of its client queue behind it.
-    fn repeat_expiry(&self, &MissedExpiry { ballot, key, change, replaced }: &MissedExpiry<'_>) {
+    fn repeat_expiry(&self, &MissedExpiry { key, change, replaced }: &MissedExpiry<'_>) {
         let (view, now) = (self.replicas.local.cluster.view(), self.replicas.local.now());
-        let is_own = self.writer(&view) == Some(ballot.writer());
-        let Some(id) = is_own.then(|| self.next_tag(&view, now)).flatten() else { return };
+        let Some(id) = self.next_tag(&view, now) else { return };
         self.lead(Forwarded {
             program: Arc::new(touch::repeat(key.clone(), change, replaced)),
             number: OperationNumber { id: id.to_bits().into(), issued: id.millis(), is_repeat: false },

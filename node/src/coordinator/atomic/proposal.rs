@@ -17,7 +17,7 @@ use shoal_commands::{
 };
 use shoal_proto::types::{
     Databases, Decision, EditBallot, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt,
-    Setback, Tag, UnixMillis, Value,
+    Setback, Tag, UnixMillis, Value, Version,
 };
 use smallvec::{SmallVec, smallvec};
 use std::{collections::BTreeSet, mem, sync::Arc};
@@ -58,6 +58,8 @@ pub(super) struct Proposal {
     /// Plain writes that a quorum must hold before anything is built on them.
     pub(super) bases: Vec<(Key, Entry)>,
     pub(super) edits: Vec<(Key, Entry)>,
+    /// The plain values on which some of them build.
+    pub(super) first_edits: Vec<(Key, Version)>,
     /// Some of the edits once more, as patches.
     pub(super) patches: Vec<Patch>,
     pub(super) receipts: Vec<Arc<Receipt>>,
@@ -131,7 +133,8 @@ pub(super) fn propose<'a>(
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
     }
     let horizon = draft.carry_receipts();
-    let (mut bases, mut edits, mut patches) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut bases, mut edits, mut patches, mut first_edits) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     // Patches of long collections share the message with what was counted.
     let mut room = limits::ATOMIC_BYTES - draft.bytes;
     let replaced = evidence.keys.iter().zip(&draft.keys).filter_map(|(key, used)| {
@@ -146,8 +149,11 @@ pub(super) fn propose<'a>(
             bases.extend(base.entry.clone().map(|entry| (key.clone(), entry)));
         }
         if cell.is_rewritten {
-            let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
-            let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
+            let version = base.entry.as_ref().map(Entry::rank);
+            if let Some(plain) = version.filter(|it| !it.dead && it.ballot().is_none()) {
+                first_edits.push((key.clone(), plain));
+            }
+            let edit = edit(evidence.ballot, version.map(|it| it.tag), cell.item.take(), flush_of(key));
             if let Some(patch) = patcher.of(key, base.entry.as_ref(), &edit) {
                 let counted = edit.value().map_or(0, sent_bytes);
                 if patch.bytes() < edit.value_size().min(room + counted) {
@@ -175,6 +181,7 @@ pub(super) fn propose<'a>(
     Proposal {
         bases,
         edits,
+        first_edits,
         patches,
         receipts,
         horizon,

@@ -348,6 +348,7 @@ impl Round {
         let Some(Proposal {
             bases,
             edits,
+            first_edits: _,
             patches,
             receipts,
             horizon,

@@ -273,7 +273,6 @@ impl Acceptor<'_> {
             // An owner that has already answered may be refetching the key. The next round asks it again.
             return Err(Refusal::Outbid(prepare.ballot));
         }
-        self.note_first_edits(prepare, &copies);
         if loads.is_complete() { Ok(copies) } else { Err(Refusal::Overloaded) }
     }
 

@@ -2,6 +2,7 @@
 
 use super::{
     LeaderLease, MissedExpiry, Promises,
+    first_edits::FirstEdits,
     outputs::{LargeOutputs, is_large_output},
     receipt_log::CHUNK_BYTES,
 };
@@ -41,6 +42,7 @@ impl fmt::Debug for Lanes {
 struct Lane {
     agreeing: Mutex<()>,
     promises: Mutex<Promises>,
+    first_edits: Mutex<FirstEdits>,
 }
 
 /// The lane of `vnode` among so many. Fibonacci hashing spreads a node's vnodes evenly, whether they are a range or every n-th.
@@ -83,7 +85,13 @@ impl Lanes {
         self.each[self.of(vnode)].promises.lock()
     }
 
-    /// Those of one lane after the other.
+    /// No other lock is taken under it.
+    #[inline]
+    pub(super) fn first_edits(&self, vnode: Vnode) -> MutexGuard<'_, FirstEdits> {
+        self.each[self.of(vnode)].first_edits.lock()
+    }
+
+    /// The promises of one lane after the other.
     pub(super) fn all_promises(&self) -> impl Iterator<Item = MutexGuard<'_, Promises>> {
         self.each.iter().map(|lane| lane.promises.lock())
     }

@@ -1,19 +1,21 @@
 //! Keeps a change of expiry that a round has not seen. The first edit of a plain value would outrank it.
 //!
-//! Above ONE, the owners that store the change include one that has promised to that round, or has accepted its edit. Either one answers
-//! as if the edit had superseded the change, and the coordinator makes it again as an atomic operation. At ONE no coordinator waits, so the
-//! round's leader does that, too, when the change arrives.
+//! Only the leader knows what its round has built on. It makes such a change again as an atomic operation, when the change arrives there.
+//! Above ONE the coordinator waits a little for the leader's answer, and then for the repeat.
 //!
-//! **Rejected:** waiting for a quorum at ONE. Every renewal of a session would take a round trip.
+//! **Rejected:** letting every owner that has promised object to later changes. It cannot tell a round that only reads, nor a change that
+//! the round has seen on another owner.
 
 use super::Acceptor;
-use crate::mutant;
+use crate::{
+    mutant,
+    store::{Purpose, Sight},
+};
 use shoal_membership::hooks::sometimes;
-use shoal_proto::types::{Key, KeyCopy, Prepare, Receipt, Tag, UnixMillis, Version, Vnode};
+use shoal_proto::types::{Key, Receipt, Tag, UnixMillis, Version, Vnode};
 
-/// A change of expiry that the round of `ballot` may have missed.
+/// A change of expiry that a round has missed.
 pub(crate) struct MissedExpiry<'a> {
-    pub(crate) ballot: Tag,
     pub(crate) key: &'a Key,
     pub(crate) change: &'a Version,
     /// The expiry that it replaces.
@@ -21,35 +23,44 @@ pub(crate) struct MissedExpiry<'a> {
 }
 
 impl Acceptor<'_> {
-    /// Notes the keys of `prepare` whose `copies` are no edits.
-    pub(super) fn note_first_edits(&self, prepare: &Prepare, copies: &[Option<KeyCopy>]) {
-        for ((key, _), copy) in prepare.keys.iter().zip(copies) {
-            let known = copy.as_ref().map(|copy| copy.version);
-            if known.is_none_or(|it| it.ballot().is_none()) {
-                let mut promises = self.lanes.promises(prepare.vnode);
-                promises.note_first_edit(prepare.vnode, prepare.ballot.tag, Receipt::hash(key), known);
-            }
-        }
+    /// Notes that this node's round of `ballot` edits the plain value `base`.
+    pub(crate) fn note_first_edit(
+        &self,
+        (vnode, key): (Vnode, &Key),
+        ballot: Tag,
+        base: Version,
+        now: UnixMillis,
+    ) {
+        self.lanes.first_edits(vnode).note(Receipt::hash(key), ballot, base);
+        // A change may have been stored since the round has read this copy.
+        let mut held = None;
+        self.store.see_for(Purpose::Compare, (vnode, key.as_bytes()), now, |sight| {
+            held = match sight {
+                Sight::Held(seen) => Some(seen.rank()),
+                Sight::Stub(stub) => Some(stub.rank()),
+                Sight::Evicted(version) => Some(version),
+                Sight::Nothing => None,
+            };
+            false
+        });
+        held.iter().for_each(|held| _ = self.check_expiry((vnode, key), held));
     }
 
-    /// Call after storing a client's `change` of expiry. Returns the edit that its coordinator has to take for its winner.
+    /// Call after storing `change`. If that is a change of expiry which a round has missed, returns the edit of that round.
+    #[inline]
     pub(in crate::replica) fn check_expiry(
         &self,
         (vnode, key): (Vnode, &Key),
         change: &Version,
-        is_above_one: bool,
-        now: UnixMillis,
     ) -> Option<Version> {
-        // A promise that has read the old version on another core has noted that once the lock is free.
-        drop(self.lanes.agreeing(vnode));
-        let round =
-            self.lanes.promises(vnode).round_that_missed(vnode, || Receipt::hash(key), change, now)?;
-        (!mutant::active("lose_expiry_to_first_edit")).then_some(())?;
+        ((1..Version::EDIT).contains(&change.touch) && !mutant::active("lose_expiry_to_first_edit"))
+            .then_some(())?;
+        let (ballot, replaced) =
+            self.lanes.first_edits(vnode).round_that_missed(|| Receipt::hash(key), change)?;
         sometimes("change of expiry beside a first edit");
         if let Some(tell_leader) = self.lanes.on_missed_expiry.get() {
-            let replaced = round.known.and_then(|it| it.expires_at);
-            tell_leader.0(MissedExpiry { ballot: round.ballot, key, change, replaced });
+            tell_leader.0(MissedExpiry { key, change, replaced });
         }
-        is_above_one.then_some(Version { touch: Version::EDIT, touched_at: Some(round.ballot), ..*change })
+        Some(Version { touch: Version::EDIT, touched_at: Some(ballot), ..*change })
     }
 }

@@ -11,10 +11,11 @@
 //! - `missed_expiry`: changes of expiry that a round has not seen
 //! - `batch`: unpacks the messages of rounds from a batch
 //!
-//! It remembers in `promises`, `transactions`, `tails`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
+//! It remembers in `promises`, `first_edits`, `transactions`, `tails`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
 
 mod acceptor;
 mod batch;
+mod first_edits;
 mod in_place;
 mod lanes;
 mod leader_lease;

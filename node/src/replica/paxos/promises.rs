@@ -1,6 +1,5 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
-mod first_edits;
 mod leases;
 
 pub(crate) use leases::Term;
@@ -72,7 +71,6 @@ struct VnodePromises {
     served: Option<Tag>,
     /// The last edit in place that this owner has stored for its leader.
     followed: Option<Tag>,
-    first_edits: first_edits::FirstEdits,
 }
 
 impl Promises {

@@ -274,16 +274,3 @@ fn a_full_owner_takes_the_base_that_a_read_has_to_decide() {
     owner.accept(&spread, Intent { is_finishing: true, ..STORE }).unwrap();
     assert_eq!(owner.held()[0], Some(plain(2)));
 }
-
-#[test]
-fn a_change_of_expiry_after_a_promise_is_answered_as_if_the_edit_stood() {
-    let (owner, value) = (Owner::new(), Value::new("1").unwrap());
-    let winner_of_touch = |name, times| {
-        let touched = Entry::live(tag(1), times, Some(UnixMillis(9_000)), value.clone()).touched_at(tag(20));
-        let answer = owner.0.write_for_user(&owner.0.cluster.view(), VNODE, &key(name), &touched, true, NOW);
-        answer.unwrap().superseded_by.and_then(|winner| winner.ballot())
-    };
-    assert_eq!([winner_of_touch("a", 1), winner_of_touch("b", 1)], [None, None]);
-    owner.promise(10);
-    assert_eq!([winner_of_touch("a", 2), winner_of_touch("b", 2)], [Some(tag(10)), None]);
-}

@@ -188,3 +188,41 @@ async fn a_change_of_expiry_beside_the_first_edit_is_not_lost() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_of_expiry_beside_the_first_edits_of_many_keys_of_a_slot_are_not_lost() {
+    const KEYS: usize = 20;
+    let cluster = start().await;
+    let [mut editor, mut changer] = [cluster.connect(0).await, cluster.connect(1).await];
+    for (turn, level) in ["ONE", "QUORUM"].into_iter().cycle().take(20).enumerate() {
+        let each = async |client: &mut MultiplexedConnection, line: &str| {
+            let mut pipeline = redis::pipe();
+            for key in 0..KEYS {
+                let line = line.replace('#', &format!("{{{turn}}}{key}"));
+                let words = Vec::from_iter(line.split(' '));
+                pipeline.cmd(words[0]).arg(&words[1..]);
+            }
+            pipeline.query_async::<Vec<redis::Value>>(client).await.unwrap()
+        };
+        each(&mut editor, "CL ALL SET # 1 EX 1000").await;
+        let change = format!("CL {level} EXPIRE # 5000");
+        tokio::join!(each(&mut editor, "INCR #"), each(&mut changer, &change));
+        let is_renewed = |ttl: &redis::Value| matches!(ttl, redis::Value::Int(1_001..));
+        eventually("all expiries stand", async || {
+            each(&mut editor, "CL ALL TTL #").await.iter().all(is_renewed)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_round_that_changes_nothing_leaves_later_changes_of_expiry_alone() {
+    let cluster = start().await;
+    let mut client = cluster.connect(0).await;
+    for (turn, level) in ["ONE", "QUORUM"].into_iter().cycle().take(20).enumerate() {
+        let key = &format!("k{turn}");
+        let _: () = ask(&mut client, &["CL", "ALL", "SET", key, "1", "EX", "1000"]).await;
+        let _: () = ask(&mut client, &["SET", key, "2", "NX"]).await;
+        assert!(ask::<bool>(&mut client, &["CL", level, "PERSIST", key]).await, "{key}");
+    }
+}

@@ -461,8 +461,11 @@ impl Driver<'_, '_> {
                 if winner.ballot().is_some() || history.is_at_one =>
             {
                 let (version, asked, answered) = (Some(writing.change.rank()), *asked, *answered);
+                // It stays the same change, and its condition has held. The edit may already show it.
+                let expiry = writing.change.rank().expires_at.map_or(Expiry::Never, Expiry::At);
+                let expire = Expire { expiry, condition: None, ..*expire };
                 return self
-                    .expire_atomically(*expire, &Found { version, asked, answered, ..Found::default() });
+                    .expire_atomically(expire, &Found { version, asked, answered, ..Found::default() });
             }
             _ => {}
         }

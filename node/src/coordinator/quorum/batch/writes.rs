@@ -104,7 +104,9 @@ impl Driver<'_, '_> {
         };
         writing.attempt = Write::new(quorums.for_user(), std::mem::replace(&mut writing.is_sent, true));
         let is_led = levels::is_led(view, self.key(), &self.request.options);
-        if is_led || (required > 1 && levels::is_led_for_anyone(view, self.key())) {
+        // Only the leader can tell whether a round has missed a change of expiry.
+        let asks_leader = || version.touched_at.is_some() || levels::is_led_for_anyone(view, self.key());
+        if is_led || (required > 1 && asks_leader()) {
             writing.attempt.leader = self.leader();
         }
         writing.attempt.seeks_value = version.dead
