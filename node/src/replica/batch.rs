@@ -120,7 +120,6 @@ impl LocalReplica {
         now: UnixMillis,
         answers: &mut AnswersMut,
     ) -> Option<()> {
-        self.vnodes.misses.note_foreign_read(op.vnode, now);
         let now = mutant::judged_at(now);
         let place = (op.vnode, op.key);
         match op.action {

@@ -26,7 +26,12 @@ impl LocalReplica {
         loads: &mut Loads,
     ) -> Result<ReplicaAnswer, Box<Postponed>> {
         let refused = ReplicaAnswer::Refused;
-        self.note_change(&op);
+        if matches!(op, ReplicaOp::Write { .. } | ReplicaOp::Accept(_))
+            && let Some(vnode) =
+                op.keys().next().and_then(|key| self.cluster.glance().vnode_of(key.as_bytes()))
+        {
+            self.vnodes.misses.note_foreign_write(vnode, self.now());
+        }
         Ok(match op {
             ReplicaOp::Read { key, known } => {
                 self.admitted_read(&key, stamp, known, loads).map_or_else(refused, ReplicaAnswer::Read)

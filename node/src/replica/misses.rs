@@ -1,10 +1,7 @@
 //! Tells whether a second owner could know better when this node misses a key.
 //!
 //! It could if this node has lost the key, or if a write through another node is still on its way. So a node believes its own misses
-//! only in vnodes to which no other node writes. That is the case with one address, with Sentinel, and with cluster clients. In a full
-//! cache only the home does. What it has evicted is a miss, although another owner may still hold a copy.
-//!
-//! If no other node reads in those vnodes either, the node *serves alone*, and its writes may gather for longer.
+//! only in vnodes to which no other node writes. That is the case with one address, with Sentinel, and with cluster clients.
 //!
 //! **Rejected:** believing every owner that is caught up. Behind a balancer, a read could then miss a key that a quorum has just stored.
 //!
@@ -12,17 +9,14 @@
 
 use super::LocalReplica;
 use parking_lot::Mutex;
-use shoal_membership::ClusterView;
 use shoal_peer::Completeness;
-use shoal_proto::types::{Key, NodeId, ReplicaOp, UnixMillis, Vnode};
+use shoal_proto::types::{NodeId, UnixMillis, Vnode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// So many misses are checked after anything that has raised a doubt. Where they are rare, the checks cost nothing worth saving.
 const CHECKED: u64 = 2_000;
 /// For so long after its last write, another node is expected to write again.
 const WRITER_STAYS_MS: u64 = 600_000;
-/// For so long after its last read, another node is expected to read again. It asks only about its misses and a sample of its hits.
-const READER_STAYS_MS: u64 = 60_000;
 
 /// What this node knows of its misses. Loads come before stores, which leaves the cache lines shared between cores.
 #[derive(Debug)]
@@ -31,10 +25,6 @@ pub(crate) struct Misses {
     missed: Box<[AtomicBool]>,
     checked: AtomicU64,
     doubted_until: AtomicU64,
-    /// Until when other nodes count as readers of the vnodes with misses.
-    read_until: AtomicU64,
-    /// A rebuild has ended without an owner that may hold keys alone.
-    has_unheard_owner: AtomicBool,
     /// How many misses it has reported without hearing the home of their key, and the last such home.
     without_home: Mutex<(u64, Option<NodeId>)>,
 }
@@ -53,43 +43,12 @@ impl LocalReplica {
 
     /// Whether a miss at ONE in `vnode` needs no second owner.
     #[inline]
-    pub(crate) fn is_sure_of_misses(&self, view: &ClusterView, vnode: Vnode, now: UnixMillis) -> bool {
+    pub(crate) fn is_sure_of_misses(&self, vnode: Vnode, now: UnixMillis) -> bool {
         self.vnodes.misses.has_no_other_writer(vnode, now)
-            && if self.cluster_evicts() { self.has_had_all_keys(view, vnode) } else { self.store.is_whole() }
+            && self.store.is_whole()
+            && !self.cluster_evicts()
             && !self.vnodes.declined.contains(vnode)
             && self.is_current(vnode, now)
-    }
-
-    /// Whether this node is the home of `vnode`, and lacks only what it has evicted there itself. A stand-in never had the cold keys.
-    #[inline]
-    fn has_had_all_keys(&self, view: &ClusterView, vnode: Vnode) -> bool {
-        view.my_index().is_some_and(|me| view.owners(vnode).first() == Some(&me) && view.is_ready(me))
-            && !view.is_changing(vnode)
-            && !self.vnodes.misses.has_unheard_owner.load(Relaxed)
-            && !self.store.has_regions()
-            && !self.has_own_doubts(vnode)
-    }
-
-    /// Notes `op` if it may be a write of another node. A repair that returns an evicted write of this node is none.
-    pub(super) fn note_change(&self, op: &ReplicaOp) {
-        let view = self.cluster.glance();
-        let is_foreign = match op {
-            ReplicaOp::Write { entry, .. } => {
-                let me = view.record().zip(view.my_index()).map(|(it, me)| &it.members()[usize::from(me)]);
-                let is_own = me.is_some_and(|me| me.writer_id == entry.rank().stamp().writer());
-                !(is_own && self.store.lacks_evicted_values())
-            }
-            op => matches!(op, ReplicaOp::Accept(_)),
-        };
-        if is_foreign && let Some(vnode) = op.keys().next().and_then(|key| view.vnode_of(key.as_bytes())) {
-            self.vnodes.misses.note_foreign_write(vnode, self.now());
-        }
-    }
-
-    /// Notes that another node reads `key`.
-    pub(super) fn note_foreign_read(&self, key: &Key) {
-        let vnode = self.cluster.glance().vnode_of(key.as_bytes());
-        vnode.into_iter().for_each(|vnode| self.vnodes.misses.note_foreign_read(vnode, self.now()));
     }
 }
 
@@ -99,8 +58,6 @@ impl Misses {
             missed: (0..vnodes).map(|_| false.into()).collect(),
             checked: 0.into(),
             doubted_until: 0.into(),
-            read_until: 0.into(),
-            has_unheard_owner: false.into(),
             without_home: Mutex::default(),
         }
     }
@@ -136,44 +93,16 @@ impl Misses {
         }
     }
 
-    /// Notes a read from another node.
-    #[inline]
-    pub(super) fn note_foreign_read(&self, vnode: Vnode, now: UnixMillis) {
-        let until = (now.0 + READER_STAYS_MS).next_multiple_of(1_000);
-        if self.has_missed(vnode) && self.read_until.load(Relaxed) < until {
-            self.read_until.store(until, Relaxed);
-        }
-    }
-
     /// Notes that writes may not have reached this node.
     pub(crate) fn doubt(&self) {
         self.checked.store(0, Relaxed);
     }
 
-    /// Notes that a rebuild has ended without an owner. That one may hold keys which this node has never had.
-    pub(crate) fn note_unheard_owner(&self) {
-        self.has_unheard_owner.store(true, Relaxed);
-    }
-
-    /// Whether no other node reads or writes in the vnodes in which this node misses.
-    #[inline]
-    pub(crate) fn serves_alone(&self, now: UnixMillis) -> bool {
-        self.is_only_writer(now) && self.read_until.load(Relaxed) <= now.0
-    }
-
     #[inline]
     fn has_no_other_writer(&self, vnode: Vnode, now: UnixMillis) -> bool {
-        self.is_only_writer(now) && self.has_missed(vnode)
-    }
-
-    #[inline]
-    fn is_only_writer(&self, now: UnixMillis) -> bool {
-        self.checked.load(Relaxed) >= CHECKED && self.doubted_until.load(Relaxed) <= now.0
-    }
-
-    #[inline]
-    fn has_missed(&self, vnode: Vnode) -> bool {
-        self.of(vnode).is_some_and(|it| it.load(Relaxed))
+        self.checked.load(Relaxed) >= CHECKED
+            && self.doubted_until.load(Relaxed) <= now.0
+            && self.of(vnode).is_some_and(|it| it.load(Relaxed))
     }
 
     #[inline]
@@ -202,18 +131,5 @@ mod tests {
         assert_eq!([WRITER_STAYS_MS, WRITER_STAYS_MS + 1].map(is_believed), [false, true]);
         misses.doubt();
         assert!(!is_believed(WRITER_STAYS_MS + 1));
-    }
-
-    #[test]
-    fn a_read_from_elsewhere_in_a_vnode_with_misses_ends_serving_alone_but_no_belief() {
-        let (misses, [read, unread]) = (Misses::new(2), [0, 1].map(Vnode));
-        assert!(!misses.serves_alone(UnixMillis(0)));
-        (0..CHECKED).for_each(|_| misses.note_miss(read));
-        misses.note_foreign_read(unread, UnixMillis(0));
-        assert!(misses.serves_alone(UnixMillis(0)));
-        misses.note_foreign_read(read, UnixMillis(0));
-        let serves_alone = |millis| misses.serves_alone(UnixMillis(millis));
-        assert_eq!([READER_STAYS_MS - 1, READER_STAYS_MS].map(serves_alone), [false, true]);
-        assert!(misses.has_no_other_writer(read, UnixMillis(1)));
     }
 }

@@ -1,12 +1,6 @@
 //! Writes at ONE that this node has acknowledged, on their way to the other owners. An idle core sends them at once. On a busy
 //! one they leave with the next message of each link, after 1 ms at the latest. The edits for a spare owner of a single-slot
 //! database always gather, because its clients do not read there.
-//!
-//! A node that serves its keys alone (`replica/misses.rs`) counts as busy for 1 ms after each message, since no client would reach
-//! another owner first.
-//!
-//! **Rejected:** a longer wait for every value that is new to its home. Other owners may hold an older one that the home has evicted.
-//! And after a pause of the home, the value would reach them although a listing has left it out.
 
 use crate::coordinator::{Coordinator, RequestOptions, order_timeout};
 use std::{
@@ -22,16 +16,13 @@ const GATHERED_FOR: Duration = Duration::from_millis(1);
 impl Coordinator {
     /// Sends what gathers, and the values that owners lack for a change of expiry, until `shutdown`.
     pub async fn send_gathered_each(self: Arc<Self>, shutdown: CancellationToken) {
-        let (local, peers) = (&self.replicas.local, &self.replicas.peers);
+        let peers = &self.replicas.peers;
         let writes = async {
             loop {
                 peers.gathered().writes.notified().await;
                 self.send_gathered();
                 peers.gathered().is_busy.store(true, Relaxed);
-                match local.vnodes.misses.serves_alone(local.now()) {
-                    true => tokio::time::sleep(GATHERED_FOR).await,
-                    false => peers.cores.until_idle(GATHERED_FOR).await,
-                }
+                peers.cores.until_idle(GATHERED_FOR).await;
                 peers.gathered().is_busy.store(false, Relaxed);
             }
         };

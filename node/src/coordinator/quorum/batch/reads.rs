@@ -111,7 +111,7 @@ impl Driver<'_, '_> {
             terms.believed = self.caught_up()
                 & places_of(view.owners(vnode), |it| !local.defers_to_home(view, vnode, Some(it)));
         } else if levels.miss.is_none()
-            && self.batch.coordinator.replicas.local.is_sure_of_misses(view, vnode, self.batch.now.millis())
+            && self.batch.coordinator.replicas.local.is_sure_of_misses(vnode, self.batch.now.millis())
         {
             terms.believed = places_of(view.owners(vnode), |it| Some(it) == view.my_index());
         }
