@@ -39,6 +39,7 @@ const MIXED_RUNS: u64 = 24;
 /// The situations that few seeds meet, each with a script that meets it whatever its seed. Any change to the node shifts what a
 /// drawn seed meets.
 const SCRIPTED: &[(&str, &str)] = &[
+    ("change of expiry beside a first edit", "expiry-beside-the-first-edit"),
     ("change of members given up", "newcomer-that-is-silent"),
     ("dead members cut off", "two-of-five-split-off"),
     ("write repeated above an earlier one", "deletion-by-a-slow-clock"),
