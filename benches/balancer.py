@@ -1,26 +1,30 @@
 #!/usr/bin/env python3
 """How often a read misses the change just before it, when the two take different connections of a pool.
 
-    cargo build --profile dist --bin shoal && benches/balancer.py 3 6
+    cargo build --profile dist --bin shoal --bin shoal-traffic && benches/balancer.py [--full [--cluster-client]] 3 6
 
-The arguments are numbers of nodes. A balancer is a pool of 12 connections that are spread evenly over the nodes. Nothing fails, and no
-other client calls. It prints the share of old answers among 500 reads, as the median and the range of the turns.
+The arguments are numbers of nodes. A balancer is a pool of 12 connections that are spread evenly over the nodes. Nothing fails.
+With `--full` the cache evicts. With `--cluster-client`, such a client also reads other keys meanwhile, and stores a value after each miss.
+It prints the share of old answers among 500 reads, as the median and the range of the turns.
 The last column writes to a Valkey primary, and reads from a pool over it and its replicas. TURNS and PEER may be set.
 """
 
+import argparse
 import os
 import random
-import sys
+import subprocess
 from contextlib import ExitStack
 from statistics import median
 
-from lib.harness.nodes import Machine, Server
+from lib.harness.nodes import MEMORY_MIB, Machine, Server
 from lib.harness.resp import Reply, Word
 from lib.harness.turns import TURNS
 from lib.harness.wait import wait_for
 
 PEER = os.environ.get("PEER", "valkey-server")
+TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
 READS, POOL = 500, 12
+FULL_MIB, KEYS_PER_NODE = 16, 60_000
 # Whether the key holds 1 before, the change, the read, and its old answer.
 CASES: dict[str, tuple[bool, list[Word], str, Reply]] = {
     "`SET`, `GET`": (True, ["SET", 2], "GET", b"1"),
@@ -63,12 +67,31 @@ def percent_old(nodes: list[Server], level: str | None, case: str) -> float:
     return 100 * count / READS
 
 
+def overflow(stack: ExitStack, nodes: list[Server], goes_on: bool) -> None:
+    """Has a cluster client fill the cache, and then read it for so long that the homes believe their misses."""
+    ports, pids = ",".join(str(it.port) for it in nodes), ",".join(str(it.process.pid) for it in nodes)
+    client = [TRAFFIC, f"--ports={ports}", f"--pids={pids}", f"--keys={KEYS_PER_NODE * len(nodes)}", "--value-size=500", "--share=own"]
+    for flags in (["--fill"], ["--cache-aside", "--milliseconds=3000"]):
+        subprocess.check_output([*client, "--pipeline=16", *flags])
+    if goes_on:
+        process = stack.enter_context(subprocess.Popen([*client, "--cache-aside", "--skewed", "--rate=3000", "--milliseconds=86400000"]))
+        stack.callback(process.kill)
+
+
 def main() -> None:
-    for size in map(int, sys.argv[1:] or ["3", "6"]):
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("sizes", nargs="*", type=int, default=[3, 6])
+    parser.add_argument("--full", action="store_true")
+    parser.add_argument("--cluster-client", action="store_true")
+    options = parser.parse_args()
+    is_full = options.full or options.cluster_client
+    for size in options.sizes:
         with ExitStack() as stack:
             machine = Machine(stack)
-            started = [machine.node(number, 0, machine.seeds(range(size))) for number in range(size)]
+            started = [machine.node(number, 0, machine.seeds(range(size)), memory_mib=FULL_MIB if is_full else MEMORY_MIB) for number in range(size)]
             nodes = [node.ready() for node in started]
+            if is_full:
+                overflow(stack, nodes, options.cluster_client)
             print(f"\n| {size} nodes | One node, `ONE` | Balancer, `ONE` | Balancer, `QUORUM` | Valkey with replicas |\n|---|---|---|---|---|")
             routes = (nodes[:1], "ONE"), (nodes, "ONE"), (nodes, "QUORUM"), (primary_and_replicas(machine, size), None)
             for case in CASES:

@@ -6,6 +6,7 @@
 Each side has six full servers with one thread. A cluster client sends 95 % reads and 5 % writes on keys of a Zipf distribution, and stores
 a value after each miss. All values have a TTL. That write is part of its read's cost, so a side that misses more also pays more.
 The sides take turns. Processor time is that of all servers under as much load as they take; p99 counts from when a request is due.
+In the last rows Shoal's client sends any key to any node, as through one address, or works at QUORUM. The peers keep their clients.
 """
 
 import getpass
@@ -27,6 +28,8 @@ LOAD = [f"--keys={KEYS}", f"--value-size={VALUE_BYTES}", "--ttl=3600", "--skewed
 WARM_UP_REQUESTS, WARM_UP_SECONDS = 3_000_000, 2
 # Requests that are sent at once, and requests per second while latency is measured.
 RATES = {1: [5_000, 20_000], 16: [100_000]}
+# Further flags of Shoal's client. Those through one address come last, because a home checks its misses for ten minutes afterwards.
+OTHER_WAYS = {"At QUORUM": ["--level=QUORUM"], "Through one address": ["--share=all"]}
 # Fields of the generator's line.
 MICROSECONDS, PER_SECOND, P99_OF_HITS, P99_OF_MISSES, MISSES = 0, 1, 5, 8, 14
 
@@ -45,8 +48,11 @@ class Side(NamedTuple):
 
     def warm_up(self) -> None:
         self.run("--fill", "--pipeline=16")
+        self.settle_in(WARM_UP_REQUESTS)
+
+    def settle_in(self, least: int = KEYS) -> None:
         requests = 0.0
-        while requests < WARM_UP_REQUESTS:
+        while requests < least:
             requests += WARM_UP_SECONDS * self.run("--pipeline=64", f"--milliseconds={1000 * WARM_UP_SECONDS}")[PER_SECOND]
 
 
@@ -89,6 +95,13 @@ def main() -> None:
                 print_row(f"p99 of hits at {rate:,} requests/s, ms", paced, P99_OF_HITS, 1000)
                 print_row("p99 of misses, ms", paced, P99_OF_MISSES, 1000)
         print_row("Misses per 100 requests", busy, MISSES)
+        for way, flags in OTHER_WAYS.items():
+            others = [sides[0]._replace(flags=sides[0].flags + flags), *sides[1:]]
+            others[0].settle_in()
+            for depth in RATES:
+                busy = in_turns(others, f"--pipeline={depth}", "--milliseconds=500")
+                print_row(f"{way}, {depth} at once: processor time, us", busy, MICROSECONDS)
+            print_row(f"{way}: misses per 100 requests", busy, MISSES)
 
 
 if __name__ == "__main__":

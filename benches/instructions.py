@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the instructions, allocations and messages of usual requests on three nodes, for one or more builds of Shoal.
+"""Counts the instructions, allocations, system calls and messages of usual requests on three nodes, for one or more builds of Shoal.
 
     benches/instructions.py [--only PATTERN] [--profiles FOLDER] target/dist/shoal OTHER_SHOAL...
 
@@ -69,6 +69,7 @@ CONDITIONS = {
 class Counts(NamedTuple):
     instructions: float
     allocations: float
+    system_calls: float
     messages: float
 
 
@@ -81,7 +82,7 @@ class Cluster:
 
     def start(self, number: int, program: str, flags: list[str]) -> Server:
         home, port = self.machine.home(number), self.machine.ports[number]
-        callgrind = ["valgrind", "--tool=callgrind", "--compress-strings=no", f"--callgrind-out-file={home}.profile"]
+        callgrind = ["valgrind", "--tool=callgrind", "--compress-strings=no", "--collect-systime=yes", f"--callgrind-out-file={home}.profile"]
         # Valgrind knows too little of io_uring.
         own = ["--threads=1", "--request-timeout=30s", "--io-uring=false", self.machine.seeds(range(NODES)), *flags]
         return Server(self.machine.stack, port, [*callgrind, *serve_command(program, home, port), *own], home.with_suffix(".log"))
@@ -126,9 +127,10 @@ class Cluster:
             if kept_as:
                 Path(f"{kept_as}-{number}").write_text(path.read_text())
             path.unlink()
-        instructions = re.findall(r"^totals: (\d+)", profiles, re.MULTILINE)
+        totals = re.findall(r"^totals: (\d+) ?(\d*)", profiles, re.MULTILINE)
+        instructions, system_calls = (sum(int(it[event] or 0) for it in totals) for event in (0, 1))
         allocations = re.findall(r"^cfn=<shoal_heap::Heap as .*>::alloc\ncalls=(\d+)", profiles, re.MULTILINE)
-        return Counts(sum(map(int, instructions)), sum(map(int, allocations)), self.messages() - messages), seconds
+        return Counts(instructions, sum(map(int, allocations)), system_calls, self.messages() - messages), seconds
 
 
 def disable_get_auxv() -> None:
@@ -173,12 +175,13 @@ def main() -> None:
         options.profiles.mkdir(parents=True, exist_ok=True)
     disable_get_auxv()
     builds = [dict(measure(it, options.only, None if n else options.profiles)) for n, it in enumerate(options.programs)]
-    print(f"Each cell: {'; '.join(options.programs)}\n\n| Request | Instructions | Allocations | Messages |\n|---|---|---|---|")
+    print(f"Each cell: {'; '.join(options.programs)}\n\n| Request | Instructions | Allocations | System calls | Messages |\n|---|---|---|---|---|")
     for name in builds[0]:
         instructions = "; ".join(f"{build[name].instructions:,.0f}" for build in builds)
         allocations = "; ".join(f"{build[name].allocations:.1f}" if any(it.allocations for it in build.values()) else "-" for build in builds)
         messages = "; ".join(f"{build[name].messages:.2f}" for build in builds)
-        print(f"| {name} | {instructions} | {allocations} | {messages} |")
+        system_calls = "; ".join(f"{build[name].system_calls:.2f}" for build in builds)
+        print(f"| {name} | {instructions} | {allocations} | {system_calls} | {messages} |")
 
 
 if __name__ == "__main__":
