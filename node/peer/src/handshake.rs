@@ -25,6 +25,8 @@ const UPGRADE_THROUGH: &str = "0.1.3";
 pub(crate) const PROTOCOL_OF_SCRIPTS: u32 = 5;
 /// The first protocol whose owners settle parts of a step, and whose coordinators slow writers down for them.
 pub(crate) const PROTOCOL_OF_BACKPRESSURE: u32 = 6;
+/// The first protocol whose owners take fills, and delay acknowledgements.
+pub(crate) const PROTOCOL_OF_FILLS: u32 = 6;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

@@ -13,8 +13,8 @@
 //! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
 //!
-//! From 13 threads on, a node may divide its vnodes among up to four streams for operations. A batch never waits to fill, except
-//! that writes acknowledged at ONE gather for up to 1 ms. A call needs no fence.
+//! From 13 threads on, a node may divide its vnodes among up to four streams for operations. Only writes that nobody waits for
+//! [gather](Link::gather), and only their acknowledgements are delayed. A call needs no fence.
 
 pub mod batch;
 mod completeness;
@@ -27,6 +27,7 @@ pub mod limits;
 mod link;
 mod marks;
 pub mod message;
+mod rare;
 mod request;
 pub mod round;
 mod server;
@@ -44,6 +45,7 @@ pub use link::{
     Resent, Ticket,
 };
 pub use marks::long_keys;
+pub use rare::rare;
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};
 pub use shares::Spawn;

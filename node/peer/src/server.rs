@@ -7,6 +7,7 @@ use crate::{
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
     message::{Reply, Request, Served, packed},
+    rare,
     shares::{Cores, Spawn},
     stream::{self, BatchHead, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
 };
@@ -238,10 +239,11 @@ impl Server {
             answers: AnswersMut::default(),
             scripts: Scripts::new(),
         };
+        let abandoned = pin!(abandoned(&is_heard));
         tokio::select! {
             biased;
             _ = crate::in_batches(session.run(closing, &is_heard)) => {}
-            () = abandoned(&is_heard), if has_frames => {}
+            () = rare(abandoned), if has_frames => {}
         }
     }
 
@@ -303,7 +305,8 @@ impl<H: Handler> Session<'_, H> {
         is_heard: &AtomicBool,
     ) -> Result<(), StreamError> {
         let (later, mut owed) = mpsc::channel(limits::PEER_QUEUE);
-        let (mut closing, mut arriving_since) = (pin!(closing), None);
+        let closing = pin!(closing);
+        let (mut closing, mut arriving_since) = (rare(closing), None);
         loop {
             tokio::select! {
                 biased;
@@ -350,8 +353,9 @@ impl<H: Handler> Session<'_, H> {
         let (at, me) = (Instant::now(), self.me);
         let is_swallowed = buggify("peer requests swallowed", me);
         stall("slow owner", me).await;
-        let mut next = Some(first);
+        let (mut next, mut is_awaited) = (Some(first), false);
         while let Some(message) = next {
+            is_awaited |= !matches!(message, Message::Unawaited(..));
             match message {
                 Message::Atomic(_, bytes) if is_swallowed => drop(self.scripts.unpack(&bytes)),
                 _ if is_swallowed => {}
@@ -366,11 +370,15 @@ impl<H: Handler> Session<'_, H> {
                     let op = self.scripts.unpack(&bytes).ok_or(StreamError::Malformed("undecodable"))?;
                     self.answer(head, Ok(op), at, later);
                 }
-                Message::Batch(head, bytes) => self.answer_batch(head, &Ops(bytes), at).await,
+                Message::Batch(head, bytes) | Message::Unawaited(head, bytes) => {
+                    self.answer_batch(head, &Ops(bytes), at).await
+                }
                 Message::Handshake(_) => return Err(StreamError::Malformed("a second handshake")),
             }
             next = self.reader.buffered()?;
-            if !is_swallowed && (next.is_none() || self.writer.unsent() >= limits::PEER_BATCH_BYTES) {
+            if !is_swallowed
+                && ((next.is_none() && is_awaited) || self.writer.unsent() >= limits::PEER_BATCH_BYTES)
+            {
                 crash_point("applied, not acknowledged", me).await;
                 self.writer.flush().await?;
             }

@@ -11,7 +11,7 @@ use std::{
     os::fd::AsFd as _,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::Poll,
 };
@@ -30,14 +30,22 @@ pub struct Batcher(Arc<Queues>);
 pub(crate) struct Queues {
     pub(crate) readable: UnboundedSender<Arc<Shared>>,
     pub(crate) written: UnboundedSender<Arc<Shared>>,
-    /// Readable sockets that the last turn has left.
-    waiting: Arc<AtomicUsize>,
+    pub(crate) traffic: Arc<Traffic>,
+}
+
+/// How the last turn went.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    /// The readable sockets that it has left.
+    waiting: AtomicUsize,
+    /// It had a single socket, so the next one that is readable may do without the batcher.
+    pub(crate) is_light: AtomicBool,
 }
 
 struct Task {
     readable: UnboundedReceiver<Arc<Shared>>,
     written: UnboundedReceiver<Arc<Shared>>,
-    waiting: Arc<AtomicUsize>,
+    traffic: Arc<Traffic>,
     caller: Caller,
     preview: Option<Preview>,
     /// Room for the reads of a turn.
@@ -50,11 +58,11 @@ impl Batcher {
     #[expect(clippy::disallowed_methods, reason = "the sockets bound the queues")]
     pub fn start(core: &Core, tries_io_uring: bool, preview: Option<Preview>) -> Self {
         let ((to_read, readable), (to_write, written)) = (unbounded_channel(), unbounded_channel());
-        let (waiting, caller) = (Arc::<AtomicUsize>::default(), Caller::new(tries_io_uring));
+        let (traffic, caller) = (Arc::<Traffic>::default(), Caller::new(tries_io_uring));
         core.spawn(
-            Task { readable, written, waiting: waiting.clone(), caller, preview, room: Vec::new() }.run(),
+            Task { readable, written, traffic: traffic.clone(), caller, preview, room: Vec::new() }.run(),
         );
-        Self(Arc::new(Queues { readable: to_read, written: to_write, waiting }))
+        Self(Arc::new(Queues { readable: to_read, written: to_write, traffic }))
     }
 
     /// Takes a stream that its core watches.
@@ -72,7 +80,7 @@ impl Batcher {
     /// Whether some hundred sockets wait for their turn.
     #[must_use]
     pub fn is_crowded(&self) -> bool {
-        self.0.waiting.load(Relaxed) > limits::CROWD
+        self.0.traffic.waiting.load(Relaxed) > limits::CROWD
     }
 }
 
@@ -88,7 +96,10 @@ impl Task {
             if taken.await == 0 {
                 return;
             }
-            self.waiting.store(self.readable.len(), Relaxed);
+            self.traffic.waiting.store(self.readable.len(), Relaxed);
+            if !readable.is_empty() {
+                self.traffic.is_light.store(readable.len() == 1, Relaxed);
+            }
             self.receive(&readable);
             readable.clear();
             after_ready_tasks().await;

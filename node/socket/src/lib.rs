@@ -11,6 +11,8 @@
 //! Steps 1 and 3 take one system call each through io_uring, and one per socket where the system forbids that. A batcher never waits
 //! for more sockets. Large reads and writes bypass it. Its turns are short, so other tasks never wait for a crowd of clients.
 //!
+//! While requests come one at a time, the task of a socket reads and writes by itself. That spares it the batcher's task, queues and copies.
+//!
 //! **Rejected:** work stealing, which wakes a second thread for a single request. Cores for clients beside a work-stealing runtime for
 //! the rest: each request to a peer would change threads twice.
 //!

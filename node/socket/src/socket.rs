@@ -9,7 +9,10 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{
+            AtomicBool,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     task::{Context, Poll, Wake, Waker, ready},
 };
@@ -27,6 +30,8 @@ pub struct Socket {
     shared: Arc<Shared>,
     /// Queues the socket at its batcher. Tokio wakes it when the stream becomes readable.
     on_readable: Waker,
+    /// It has read its last request without the batcher, and writes the first reply so too.
+    pub(crate) is_lone: bool,
 }
 
 pub(crate) struct Shared {
@@ -49,6 +54,8 @@ pub(crate) struct Input {
     has_more: bool,
     /// The task, while it waits.
     reader: Option<Waker>,
+    /// The task was woken to read by itself.
+    is_lone: bool,
 }
 
 #[derive(Default)]
@@ -69,7 +76,7 @@ impl Socket {
     pub(crate) fn new(stream: TcpStream, batcher: Arc<Queues>) -> Self {
         let (input, output) = Default::default();
         let shared = Arc::new(Shared { stream, batcher, is_queued: AtomicBool::new(false), input, output });
-        Self { on_readable: Arc::new(OnReadable(Arc::downgrade(&shared))).into(), shared }
+        Self { on_readable: Arc::new(OnReadable(Arc::downgrade(&shared))).into(), shared, is_lone: false }
     }
 
     /// The stream, for its addresses and options.
@@ -78,13 +85,16 @@ impl Socket {
         &self.shared.stream
     }
 
-    /// Holds `pieces` if they are small. Otherwise it sends what it holds, and calls `write`.
+    /// Holds `pieces` if they are small and other sockets may write too. Otherwise it sends what it holds, and calls `write`.
     fn poll_write_with(
-        &self,
+        &mut self,
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
         write: impl Fn(&TcpStream) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
+        if std::mem::take(&mut self.is_lone) {
+            return self.poll_after_held(context, write);
+        }
         let (shared, len) = (&self.shared, pieces.iter().map(|piece| piece.len()).sum());
         let mut output = shared.output.lock();
         if output.held.len() + len <= limits::HELD_BYTES && output.error.is_none() && output.drainer.is_none()
@@ -134,9 +144,14 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let progress = ready!(coop::poll_proceed(context));
-        let (shared, mut input) = (&self.shared, self.shared.input.lock());
+        let Self { shared, on_readable, is_lone } = self.get_mut();
+        let (mut input, filled) = (shared.input.lock(), buffer.filled().len());
         loop {
             if let Poll::Ready(result) = input.read(&shared.stream, buffer) {
+                if std::mem::take(&mut input.is_lone) {
+                    *is_lone = buffer.filled().len() > filled;
+                    shared.batcher.traffic.is_light.store(true, Relaxed);
+                }
                 progress.made_progress();
                 return Poll::Ready(result);
             }
@@ -147,7 +162,7 @@ impl AsyncRead for Socket {
             if shared.is_queued.load(SeqCst) {
                 return Poll::Pending;
             }
-            ready!(shared.stream.poll_read_ready(&mut Context::from_waker(&self.on_readable)))?;
+            ready!(shared.stream.poll_read_ready(&mut Context::from_waker(on_readable)))?;
             forget_readiness(&shared.stream);
             (input.has_more, input.reader) = (true, None);
         }
@@ -156,7 +171,7 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_with(context, &[IoSlice::new(bytes)], |stream| stream.try_write(bytes))
+        self.get_mut().poll_write_with(context, &[IoSlice::new(bytes)], |stream| stream.try_write(bytes))
     }
 
     fn poll_write_vectored(
@@ -164,7 +179,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll_write_with(context, pieces, |stream| stream.try_write_vectored(pieces))
+        self.get_mut().poll_write_with(context, pieces, |stream| stream.try_write_vectored(pieces))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -185,7 +200,10 @@ impl AsyncWrite for Socket {
 
 impl Wake for OnReadable {
     fn wake(self: Arc<Self>) {
-        if let Some(shared) = self.0.upgrade().filter(|shared| !shared.is_queued.swap(true, SeqCst)) {
+        let Some(shared) = self.0.upgrade() else { return };
+        if let Some(reader) = shared.lone_reader() {
+            reader.wake();
+        } else if !shared.is_queued.swap(true, SeqCst) {
             // It fails only when the runtime has stopped.
             drop(shared.batcher.readable.send(shared.clone()));
         }
@@ -193,6 +211,17 @@ impl Wake for OnReadable {
 }
 
 impl Shared {
+    /// The task that waits for bytes, if it is to read them by itself. Until it has, other sockets go to the batcher.
+    fn lone_reader(&self) -> Option<Waker> {
+        let is_light = &self.batcher.traffic.is_light;
+        (is_light.load(Relaxed) && !self.is_queued.load(SeqCst)).then_some(())?;
+        let mut input = self.input.try_lock()?;
+        let reader = input.reader.take()?;
+        is_light.store(false, Relaxed);
+        input.is_lone = true;
+        Some(reader)
+    }
+
     /// Takes the socket out of the queue. `None` if its task does not wait for bytes.
     pub(crate) fn begin_receive(&self) -> Option<MutexGuard<'_, Input>> {
         let input = self.input.lock();

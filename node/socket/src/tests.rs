@@ -171,6 +171,30 @@ async fn a_preview_sees_the_requests_that_have_arrived_together() {
 }
 
 #[tokio::test]
+async fn a_lone_request_is_served_without_the_batcher() {
+    let (_running, stopped) = oneshot::channel::<()>();
+    let core = Core::start(async { drop(stopped.await) }).unwrap();
+    let (mut client, mut socket) = Rig::on(&core, true, None).await.connect().await;
+    let (tell, mut lone) = tokio::sync::mpsc::channel(1);
+    core.spawn(async move {
+        while let Ok(byte) = socket.read_u8().await {
+            tell.send(socket.is_lone).await.unwrap();
+            socket.write_u8(byte).await.unwrap();
+        }
+    });
+    // A request that has come before its task waits is read without any wake-up.
+    let is_lone = async |client: &mut TcpStream, lone: &mut tokio::sync::mpsc::Receiver<bool>| {
+        client.write_u8(7).await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), 7);
+        lone.recv().await.unwrap()
+    };
+    let mut tries = 0..100_000;
+    while !is_lone(&mut client, &mut lone).await {
+        tries.next().expect("every request has gone through the batcher");
+    }
+}
+
+#[tokio::test]
 async fn a_core_that_stops_closes_its_sockets() {
     let (running, stopped) = oneshot::channel::<()>();
     let core = Core::start(async { drop(stopped.await) }).unwrap();

@@ -64,6 +64,11 @@ pub fn compare(states: &[RoundState]) -> Comparison {
     }
 }
 
+/// Whether all owners have told the same one of these `sums`.
+pub(super) fn are_same(mut sums: impl Iterator<Item = Option<u64>>) -> bool {
+    sums.next().flatten().is_some_and(|first| sums.all(|sum| sum == Some(first)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,6 +91,12 @@ mod tests {
         assert_eq!(compare(&[state(5, 1), state(0, 1)]), Comparison::Lagging(tag(5)));
         assert_eq!(compare(&[state(5, 1), RoundState::default()]), Comparison::Incomplete);
         assert_eq!(compare(&[]), Comparison::Incomplete);
+    }
+
+    #[test]
+    fn an_owner_that_tells_no_sum_agrees_with_nobody() {
+        let cases = [[Some(1); 3], [Some(1), Some(1), Some(2)], [Some(1), None, Some(1)], [None; 3]];
+        assert_eq!(cases.map(|sums| are_same(sums.into_iter())), [true, false, false, false]);
     }
 
     proptest! {

@@ -26,7 +26,8 @@
 //! request timeout plus 1.5 s, when no request below it is under way. While tombstones fill up, it is the end of the last quarter
 //! of a step, unless an owner runs protocol 5 or there are other regions. If that is not soon enough, `backpressure` slows writers down.
 //!
-//! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next pass.
+//! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next pass. In a full cache, owners that have
+//!   forgotten different eviction records still agree if they have seen the same versions (`node/store/src/digest.rs`).
 //! - **Mend.** Owners list hashes and versions (`List`). The driver fetches what an owner lacks (`Fetch`) and writes it there
 //!   unchanged. If all that knew a version have evicted it, or the owner has no room or has evicted its extra copy, it sends the eviction record (`Ghosts`). A
 //!   spared key without room ends the pass instead, unless a quorum holds it and no owner is away. The owner then fetches it later.
@@ -48,9 +49,10 @@ use crate::{
 };
 use bring::Bringing;
 use decide::Comparison;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::join_all, stream};
 use rand::{RngExt, rngs::StdRng};
 use shoal_membership::{Cluster, ClusterView, LogGate, cluster_time, hooks::sometimes};
+use shoal_peer::message::SumSeenVersions;
 use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Round, RoundAction, RoundState, Tag, Vnode};
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -274,6 +276,9 @@ impl AntiEntropy {
                 Comparison::Incomplete => {}
             }
         }
+        let alike =
+            self.have_seen_the_same(view, group, differing.iter().map(|it| it.0).collect(), bound).await;
+        agreed.extend(differing.extract_if(.., |(vnode, _)| alike.contains(vnode)).map(|it| it.0));
         self.metrics.rounds_differing.inc_by(differing.len() as u64);
         let mends = differing.into_iter().map(|(vnode, above)| async move {
             let bringing = Bringing { settle: self, view, group, vnode };
@@ -291,6 +296,27 @@ impl AntiEntropy {
             self.ask_all(view, group, RoundAction::Settle, settled, &vnodes).await;
         }
         Some(agreed)
+    }
+
+    /// Those of the sealed `vnodes` in which all owners have seen the same versions up to `through`.
+    async fn have_seen_the_same(
+        &self,
+        view: &ClusterView,
+        group: &Group,
+        vnodes: Vec<Vnode>,
+        through: Tag,
+    ) -> Vec<Vnode> {
+        let has_all_owners = vnodes.first().is_some_and(|it| view.owners(*it).len() == group.owners.len());
+        if !(has_all_owners && group.settles && self.replicas.local.cluster_evicts()) {
+            return Vec::new();
+        }
+        let call = SumSeenVersions { vnodes: vnodes.clone(), through };
+        let ask =
+            |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), limits::ROUND_ANSWER);
+        let replies = join_all(Vec::from_iter(group.owners.iter().map(ask))).await;
+        let sums = |place: usize| replies.iter().map(move |reply| *reply.as_ref().ok()?.get(place)?);
+        let each = vnodes.into_iter().enumerate().filter(|(place, _)| decide::are_same(sums(*place)));
+        each.map(|(_, vnode)| vnode).inspect(|_| sometimes("owners had seen the same versions")).collect()
     }
 
     async fn settle(&self, view: &ClusterView, group: &Group, agreed: &[Vnode], bound: Tag) {

@@ -87,7 +87,7 @@ impl Coordinator {
                     && !local.vnodes.declined.contains(vnode)
                     && !local.has_own_doubts(vnode)
             }
-            None => self.replicas.local.is_sure_of_misses(vnode, now),
+            None => self.replicas.local.is_sure_of_misses(view, vnode, now),
         }
     }
 

@@ -20,7 +20,6 @@ pub mod memcached;
 mod order;
 #[cfg(not(madsim))]
 pub mod places;
-mod rare;
 mod receive;
 pub mod resp;
 mod revocation;

@@ -310,7 +310,7 @@ impl Rebuild {
                     self.metrics.rebuild_lost_vnodes.inc();
                     self.journal.incomplete += 1;
                     // Anti-entropy will have it confirm what the missing owners have settled.
-                    self.replicas.local.store.note_gap();
+                    self.note_unheard_owner();
                     advanced |= self.finish(vnode, &co_owners);
                 }
                 Decision::Lost => {}
@@ -367,12 +367,17 @@ impl Rebuild {
         }
     }
 
+    fn note_unheard_owner(&self) {
+        self.replicas.local.store.note_gap();
+        self.replicas.local.vnodes.misses.note_unheard_owner();
+    }
+
     fn finish(&mut self, vnode: Vnode, co_owners: &[CoOwner]) -> bool {
         self.adopt_watermarks(vnode, co_owners);
         let has_gaps = self.pulled.remove(&vnode).is_none_or(|pulled| pulled.base != Base::Whole);
         if has_gaps && co_owners.iter().any(|co_owner| !co_owner.pulled) {
             // That owner may hold what the sources have evicted.
-            self.replicas.local.store.note_gap();
+            self.note_unheard_owner();
         }
         self.replicas.local.vnodes.raise(vnode, Trust::Ready);
         self.hopeful.remove(&vnode);

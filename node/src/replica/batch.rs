@@ -120,6 +120,7 @@ impl LocalReplica {
         now: UnixMillis,
         answers: &mut AnswersMut,
     ) -> Option<()> {
+        self.vnodes.misses.note_foreign_read(op.vnode, now);
         let now = mutant::judged_at(now);
         let place = (op.vnode, op.key);
         match op.action {
@@ -227,7 +228,14 @@ impl LocalReplica {
     ) -> Option<()> {
         // A read under the wrong vnode only misses. A write would stay where nobody finds it.
         let (key, change) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
-        let is_above_one = !matches!(op.action, Action::Write { is_above_one: false, .. });
+        if let (Action::Fill { .. }, Change::Entry(entry)) = (op.action, &change)
+            && self.evicts_late_fill((op.vnode, &key), entry, now)
+        {
+            answers.push(Answer::Written(WriteAnswer::default()), []);
+            return Some(());
+        }
+        let is_above_one =
+            !matches!(op.action, Action::Write { is_above_one: false, .. } | Action::Fill { .. });
         let answer = self.change(view, (op.vnode, &key), &change, is_above_one, now).ok()?;
         answers.push(Answer::Written(answer), []);
         Some(())

@@ -26,12 +26,7 @@ impl LocalReplica {
         loads: &mut Loads,
     ) -> Result<ReplicaAnswer, Box<Postponed>> {
         let refused = ReplicaAnswer::Refused;
-        if matches!(op, ReplicaOp::Write { .. } | ReplicaOp::Accept(_))
-            && let Some(vnode) =
-                op.keys().next().and_then(|key| self.cluster.glance().vnode_of(key.as_bytes()))
-        {
-            self.vnodes.misses.note_foreign_write(vnode, self.now());
-        }
+        self.note_change(&op);
         Ok(match op {
             ReplicaOp::Read { key, known } => {
                 self.admitted_read(&key, stamp, known, loads).map_or_else(refused, ReplicaAnswer::Read)
@@ -167,6 +162,9 @@ impl LocalReplica {
                     .iter()
                     .map(|(hash, version)| self.store.would_have_evicted(call.vnode, *hash, version))
                     .collect(),
+            ),
+            Request::SumSeenVersions(call) => Reply::SumSeenVersions(
+                call.vnodes.iter().map(|vnode| self.store.sum_seen(*vnode, call.through)).collect(),
             ),
             Request::NoteQuorum(_) => Reply::NoteQuorum(()),
             Request::LacksEvicted(_) => Reply::LacksEvicted(self.store.lacks_evicted_values()),

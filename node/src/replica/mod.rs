@@ -27,6 +27,7 @@ mod bequest;
 mod declined;
 mod dispatch;
 mod doubts;
+mod fills;
 mod flush;
 mod lag;
 mod leases;

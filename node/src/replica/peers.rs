@@ -21,11 +21,12 @@ use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Handshakes, InboundLinks, Link, LinkParts, message::GetPauses};
+use shoal_peer::{Handshakes, InboundLinks, Link, LinkParts, message::GetPauses, rare};
 use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -187,7 +188,9 @@ impl Peers {
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
         let living = peers.iter().filter(|(node, _)| lives(node));
         let links = living.flat_map(|(_, peer)| peer.links.all());
-        let waits: Vec<_> = links.filter_map(|link| link.writes().answered(timeout)).collect();
+        let pending =
+            links.filter(|link| !link.writes().is_empty()).inspect(|link| link.ask_for_acks(timeout));
+        let waits: Vec<_> = pending.filter_map(|link| link.writes().answered(timeout)).collect();
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
 
@@ -196,10 +199,19 @@ impl Peers {
         &self.parts.gathered
     }
 
-    /// Sends the writes that have gathered.
+    /// Sends what has gathered. Fills go on waiting, unless they leave with that.
     pub(crate) fn send_gathered(&self) {
-        self.gathered().has_writes.store(false, Relaxed);
-        self.peers.read().values().flat_map(|peer| &peer.links.operations).for_each(|it| it.send_gathered());
+        self.send_on_each(Link::send_gathered);
+    }
+
+    /// Sends what has gathered, fills included.
+    pub(crate) fn send_all(&self) {
+        self.send_on_each(Link::send_all);
+    }
+
+    fn send_on_each(&self, send: impl Fn(&Link)) {
+        self.gathered().note_sent();
+        self.peers.read().values().flat_map(|peer| &peer.links.operations).for_each(|it| send(it));
     }
 
     /// Waits until no message is about to leave.
@@ -317,9 +329,10 @@ impl Peers {
             self.opened[usize::from(is_bulk)].fetch_add(1, Relaxed),
             "link",
             async move {
+                let closed = pin!(closed.cancelled());
                 tokio::select! {
                     biased;
-                    () = closed.cancelled() => {}
+                    () = rare(closed) => {}
                     () = driver => {}
                 }
             },

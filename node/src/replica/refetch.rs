@@ -42,6 +42,8 @@ impl Replicas {
         if !takes_part() {
             return false;
         }
+        // The source may have further keys for this home.
+        self.local.vnodes.misses.doubt();
         let keys = keys.into_iter().map(|(key, _)| key);
         let mut lacking =
             &Vec::from_iter(keys.filter(|(vnode, hash)| !self.local.store.holds(*vnode, *hash)))[..];

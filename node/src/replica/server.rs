@@ -292,6 +292,9 @@ impl Handler for Parts {
 
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
+        if let ReplicaOp::Read { key, .. } | ReplicaOp::ReadVersion { key } = &op {
+            self.local.note_foreign_read(key);
+        }
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
             (ReplicaOp::Prepare(prepare), _) if self.builds_on_doubt(received.peer, &prepare) => {

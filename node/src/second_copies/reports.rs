@@ -6,7 +6,7 @@ use crate::{
     limits,
     metrics::Metrics,
     region::Regions,
-    replica::{Replicas, owners},
+    replica::{Replicas, owners, pacing::pause_for},
     store::{Hits, Store},
 };
 use futures::future::join_all;
@@ -15,12 +15,15 @@ use shoal_peer::message::{HashedKey, PopularKey, ReportHits};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
 
 /// The pause for each report, so that a node sends as few in a large cluster as in a small one.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(50);
+/// Within those bounds, a report waits for so many hits. The fewer requests a node serves, the longer extra copies stay on its partners.
+const HITS_PER_REPORT: u64 = 512;
 
 pub(super) async fn send_each(replicas: &Replicas, regions: Option<&Regions>, metrics: &Metrics) {
     let (store, popularity) = (&replicas.local.store, &replicas.local.vnodes.popularity);
@@ -39,9 +42,13 @@ pub(super) async fn send_each(replicas: &Replicas, regions: Option<&Regions>, me
             continue;
         }
         popularity.sole_hits.lock().advance(elapsed, new, hits.served);
+        let pause = match hits.missed.len() > limits::REPORTED_SAMPLES / 2 {
+            true => *PAUSE.start(),
+            false => pause_for(HITS_PER_REPORT, (hits.served, elapsed), PAUSE),
+        };
         match send(replicas, hits).await {
             0 => replicas.peers.cores.ticks.next(IDLE).await,
-            sent => sleep(PAUSE * sent).await,
+            sent => sleep(pause * sent).await,
         }
     }
 }

@@ -243,6 +243,14 @@ impl Store {
         }
     }
 
+    /// One sum over the unsettled versions of `vnode` up to `through` that it has seen, whether or not it still knows them. Owners
+    /// with equal sums lack nothing. `None` if it would prove nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sum_seen(&self, vnode: Vnode, through: Tag) -> Option<u64> {
+        self.agreement.digests.seen(vnode, through).filter(|_| !self.has_regions())
+    }
+
     fn sum_of_all(&self, vnode: Vnode, nothing: Digest, now: UnixMillis) -> Digest {
         let (mut sum, mut after) = (nothing, None);
         loop {

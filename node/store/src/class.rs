@@ -62,6 +62,11 @@ impl Class {
         usize::from(SIZES[self.number()])
     }
 
+    /// Whether a slot may hold only the first piece of an entry.
+    pub(super) fn may_be_cut(self) -> bool {
+        self.size() >= FINE
+    }
+
     /// Slots on a page.
     pub(super) fn per_page(self) -> u32 {
         u32::from(PER_PAGE[self.number()])

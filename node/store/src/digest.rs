@@ -9,6 +9,10 @@
 //!
 //! A sum covers the hash of each key and its version. A seed in the ring record, which clients never see, makes key hashes
 //! equal on all nodes. A bucket spans a quarter of a settle step, and the newest sixteen are separate.
+//!
+//! A busy cache forgets eviction records before they are settled, each owner others. So a bucket also has a sum over the versions that have
+//! *passed*: they were replaced, or forgotten for room. Owners that have *seen* the same versions, held or passed, lack nothing. That fails
+//! only if an older version has followed a newer one that was forgotten, so a late version puts the sums of its vnode in doubt.
 
 use super::record::Fields;
 use parking_lot::Mutex;
@@ -112,13 +116,17 @@ struct Aligned([u8; 1], Mutex<Sums>, [u8; 1]);
 struct Sums {
     floor: u64,
     first: u64,
+    /// The versions that it has seen prove nothing about the buckets before this one.
+    doubted_before: u64,
     sums: [Sum; BUCKETS],
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Sum {
     digest: u64,
-    count: u64,
+    count: u32,
+    /// The lower half of the sum over the versions that have passed.
+    passed: u32,
 }
 
 impl Digests {
@@ -171,7 +179,47 @@ impl Digests {
         self.replace(hash, Some(held), None);
     }
 
-    /// Counts a new entry in place of an old one of the same vnode.
+    /// Notes that a version has passed. It is not held, or is removed at once.
+    pub(super) fn note_passed(&self, vnode: Vnode, hash: u64, version: &Version) {
+        self.change_passed(vnode, version, of_version(hash, version) as u32);
+    }
+
+    /// Notes that a version which has passed is held again.
+    pub(super) fn note_returned(&self, vnode: Vnode, hash: u64, version: &Version) {
+        self.change_passed(vnode, version, (of_version(hash, version) as u32).wrapping_neg());
+    }
+
+    fn change_passed(&self, vnode: Vnode, version: &Version, by: u32) {
+        let Some(Aligned(_, sums, _)) = self.vnodes.get(usize::from(vnode.0)) else { return };
+        let (mut sums, bucket) = (sums.lock(), self.bucket.of(version.stamp()));
+        if bucket > sums.newest() {
+            // What is not held is no reason to merge buckets.
+            sums.doubted_before = sums.doubted_before.max(bucket + 1);
+        } else if let Some(sum) = sums.sum(bucket) {
+            sum.passed = sum.passed.wrapping_add(by);
+        }
+    }
+
+    /// Notes that some owner may hold an older version than one up to `through` that it has seen.
+    pub(super) fn doubt(&self, vnode: Vnode, through: Tag) {
+        if let Some(Aligned(_, sums, _)) = self.vnodes.get(usize::from(vnode.0)) {
+            let mut sums = sums.lock();
+            sums.doubted_before = sums.doubted_before.max(self.bucket.of(through) + 1);
+        }
+    }
+
+    /// A sum over the unsettled versions up to `through` that are held or have passed, unless it is in doubt.
+    pub(super) fn seen(&self, vnode: Vnode, through: Tag) -> Option<u64> {
+        let sums = *self.vnodes.get(usize::from(vnode.0))?.1.lock();
+        let each = (sums.first..).zip(sums.sums).filter(|(bucket, _)| self.bucket.end(*bucket) <= through);
+        let all = each.fold(Sum::default(), |all, (_, sum)| all.plus(&sum));
+        let seen = (all.digest as u32).wrapping_add(all.passed);
+        // Asked after: what is merged stays so until it is settled.
+        (sums.doubted_before <= sums.floor && self.separates(vnode, through))
+            .then_some(sums.floor << u32::BITS | u64::from(seen))
+    }
+
+    /// Counts a new entry in place of an old one of the same vnode, which has passed then.
     pub(super) fn replace(&self, hash: u64, before: Option<&Fields>, after: Option<&Fields>) {
         if let Some(unreleased) = self.unreleased.get() {
             let exported = |held: &Fields| Fields { touched_at: held.rank().exported().touched_at, ..*held };
@@ -190,12 +238,13 @@ impl Digests {
         {
             sum.digest = sum.digest.wrapping_sub(digest);
             sum.count = sum.count.wrapping_sub(1);
+            sum.passed = sum.passed.wrapping_add(if after.is_some() { digest as u32 } else { 0 });
         }
         if let Some((bucket, digest)) = after
             && let Some(sum) = sums.sum(bucket)
         {
             sum.digest = sum.digest.wrapping_add(digest);
-            sum.count += 1;
+            sum.count = sum.count.wrapping_add(1);
         }
     }
 
@@ -219,8 +268,8 @@ impl Digests {
         let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.1.lock()) else {
             return Vec::new();
         };
-        let each = (sums.first..).zip(sums.sums).filter(|(_, sum)| *sum != Sum::default());
-        each.map(|(n, Sum { digest, count })| Digest { through: self.bucket.end(n), sum: digest, count })
+        let each = (sums.first..).zip(sums.sums).filter(|(_, sum)| (sum.digest, sum.count) != (0, 0));
+        each.map(|(n, it)| Digest { through: self.bucket.end(n), sum: it.digest, count: it.count.into() })
             .collect()
     }
 
@@ -240,11 +289,15 @@ impl Sums {
         if bucket < self.floor {
             return None;
         }
-        let newest = self.first.saturating_add(BUCKETS as u64 - 1);
+        let newest = self.newest();
         if bucket > newest {
             self.advance(bucket - newest);
         }
         Some(&mut self.sums[bucket.saturating_sub(self.first) as usize])
+    }
+
+    fn newest(&self) -> u64 {
+        self.first.saturating_add(BUCKETS as u64 - 1)
     }
 
     /// Merges the buckets before a later one into it.
@@ -273,7 +326,11 @@ impl Sums {
 
 impl Sum {
     fn plus(&self, other: &Self) -> Self {
-        Self { digest: self.digest.wrapping_add(other.digest), count: self.count.wrapping_add(other.count) }
+        Self {
+            digest: self.digest.wrapping_add(other.digest),
+            count: self.count.wrapping_add(other.count),
+            passed: self.passed.wrapping_add(other.passed),
+        }
     }
 }
 

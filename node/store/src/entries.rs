@@ -32,6 +32,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const PREFETCHED_BYTES: usize = 1024;
 /// The bytes of an entry that a walk prefetches: enough for a small value.
 const WALKED_BYTES: usize = 160;
+/// The bytes of a usual header and key.
+const HEAD_BYTES: usize = 56;
 /// How many entries ahead a walk prefetches.
 const WALK_AHEAD: usize = 6;
 
@@ -282,8 +284,9 @@ impl Entries {
         if record::is_eviction_record(head) {
             return record::eviction_record_hash(head);
         }
-        match pieces::whole(head) {
-            Some((key, _)) => xxh3_64_with_seed(key, self.seed),
+        let start = record::header_len_of(head);
+        match head.get(start..start + record::key_len(head)) {
+            Some(key) => xxh3_64_with_seed(key, self.seed),
             None => xxh3_64_with_seed(&self.copy(at, 0..record::key_len(head)), self.seed),
         }
     }
@@ -433,7 +436,27 @@ impl Entries {
     /// Prefetches what removing the entry needs, and its predecessor in the list. Its key has this hash.
     pub(super) fn prefetch(&self, at: Loc, hash: u64) {
         self.index.prefetch(self.vnode(at), hash);
-        self.arena.prefetch(self.ends.before(&self.arena, Chain::Order, at), 1);
+        self.prefetch_neighbours(at);
+    }
+
+    /// Does the same for the last entry of `list`, which is likely to go next. The removal of the one before has just changed its header.
+    pub(super) fn prefetch_last(&self, list: usize) {
+        if let Some(at) = self.last(list) {
+            self.prefetch(at, self.hash(at));
+        }
+    }
+
+    /// Prefetches the entries and the piece that this one points to.
+    #[inline]
+    fn prefetch_neighbours(&self, at: Loc) {
+        self.arena.prefetch(self.ends.before(&self.arena, Chain::Order, at), HEAD_BYTES);
+        if record::due(self.head(at)).is_some() {
+            self.ends
+                .links(&self.arena, Chain::Wheel, at)
+                .into_iter()
+                .for_each(|it| self.arena.prefetch(it, HEAD_BYTES));
+        }
+        self.second(at).into_iter().for_each(|piece| self.arena.prefetch(piece, 1));
     }
 
     /// See [`Index::prefetch_table`].
@@ -449,10 +472,16 @@ impl Entries {
     }
 
     /// Prefetches the entry that most likely has this hash.
-    pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
-        if let Some(at) = self.index.find(vnode, hash, |_| true) {
-            self.arena.prefetch(at, PREFETCHED_BYTES);
-        }
+    /// Returns where it lies, if it may have a second piece.
+    pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+        let at = self.index.find(vnode, hash, |_| true)?;
+        self.arena.prefetch(at, PREFETCHED_BYTES);
+        self.arena.class(at).may_be_cut().then_some(at)
+    }
+
+    /// Prefetches the second piece of an entry, if it has one.
+    pub(super) fn prefetch_piece(&self, at: Loc) {
+        self.second(at).into_iter().for_each(|piece| self.arena.prefetch(piece, PREFETCHED_BYTES));
     }
 
     /// Makes an entry the first of a list, its own or another.

@@ -58,6 +58,13 @@ impl Store {
         // Each step reads the memory that the one before has prefetched.
         each().for_each(|(shard, vnode, _)| shard.prefetch_table(vnode));
         each().for_each(|(shard, vnode, hash)| shard.prefetch_cell(vnode, hash));
-        each().for_each(|(shard, vnode, hash)| shard.prefetch_entry(vnode, hash));
+        let (mut long, mut count) = ([None; PREFETCHED_AT_ONCE], 0);
+        for (shard, vnode, hash) in each() {
+            if let Some(at) = shard.prefetch_entry(vnode, hash) {
+                long[count] = Some((shard, at));
+                count += 1;
+            }
+        }
+        long[..count].iter().flatten().for_each(|(shard, at)| shard.prefetch_piece(*at));
     }
 }

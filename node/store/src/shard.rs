@@ -241,7 +241,16 @@ impl Shard {
         now: UnixMillis,
     ) -> PutOutcome {
         self.copies.iter_mut().for_each(|copies| copies.keeps_share = cause == Cause::User);
+        self.doubt_if_late(place.vnode, entry.0.rank().stamp());
         self.put_within((None, recency), place, entry, cause, holders, now)
+    }
+
+    /// A version with this `stamp` may take the place of a newer one that has left no trace. Only a comparison of keys would tell.
+    #[inline]
+    fn doubt_if_late(&self, vnode: Vnode, stamp: Tag) {
+        if let Some(dropped) = self.agreement.marks.dropped(vnode).filter(|it| stamp <= *it) {
+            self.agreement.digests.doubt(vnode, dropped);
+        }
     }
 
     /// The same with another allowance than that of its cause.
@@ -268,6 +277,10 @@ impl Shard {
         self.refetches.cancel(place.hash);
         let is_late =
             cause != Cause::Rebuild && self.refetches.has_overtaken(place.hash, entry.rank().stamp());
+        if is_late {
+            // The target of a refetch may have the older value again.
+            self.agreement.digests.doubt(place.vnode, entry.rank().stamp());
+        }
         let is_quorum = self.is_quorum((entry, body), found, (cause, holders));
         let is_extra = !self.agreement.roles.of(place.vnode).keeps(is_quorum);
         let holders = if is_late { Holders::Quorum } else { holders };
@@ -275,6 +288,7 @@ impl Shard {
         if let Some(at) = found {
             match self.compare(at, entry) {
                 Ordering::Less => {
+                    self.agreement.digests.note_passed(place.vnode, place.hash, &entry.rank());
                     let by = self.cold_version(at).unwrap_or_else(|| self.entry(at).version());
                     return PutOutcome::Superseded { by, was_live };
                 }
@@ -335,6 +349,10 @@ impl Shard {
             return refused;
         }
         if let Some(at) = eviction_record {
+            if let Some(evicted) = Some(self.entries.rank(at)).filter(|it| it.stamp() < entry.rank().stamp())
+            {
+                self.agreement.digests.note_passed(place.vnode, place.hash, &evicted);
+            }
             self.displace(at, place.vnode, place.hash);
         }
         let kept = found.filter(|at| was_live == entry.value().is_some() && !self.is_stub(*at));
@@ -763,6 +781,14 @@ impl Shard {
         self.refetches.cancel(hash);
         self.agreement.marks.note_dropped(fields.vnode, fields.rank().stamp());
         self.displace(at, fields.vnode, hash);
+    }
+
+    /// The same for lack of room. Its version still counts as seen.
+    fn remove_for_room(&mut self, at: Loc, fields: &Fields, hash: u64) {
+        self.agreement.digests.note_passed(fields.vnode, hash, &fields.rank());
+        let list = self.entries.list(at);
+        self.remove_read(at, fields, hash);
+        self.entries.prefetch_last(list);
     }
 
     /// Forgets an entry in favour of a newer version.

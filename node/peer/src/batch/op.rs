@@ -23,6 +23,7 @@ const ACCEPT: u8 = 14;
 const GUESS: u8 = 15;
 const EDIT: u8 = 16;
 const REPLICATE: u8 = 17;
+const FILL: u8 = 18;
 
 /// A plain read or write of one key, or the messages of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +65,15 @@ pub enum Action<'a> {
         value: &'a [u8],
         /// Its level needs several owners.
         is_above_one: bool,
+    },
+    /// Stores an extra copy of a string that was written at ONE after a miss. It is never sent twice.
+    Fill {
+        /// When it was written.
+        tag: Tag,
+        /// When it expires.
+        expires_at: Option<UnixMillis>,
+        /// Its bytes.
+        value: &'a [u8],
     },
     /// Stores a tombstone.
     Delete(Tag),
@@ -117,7 +127,18 @@ impl Action<'_> {
     #[must_use]
     #[inline]
     pub fn is_write(&self) -> bool {
-        matches!(self, Self::Write { .. } | Self::Delete(_) | Self::Touch(_) | Self::Replicate(_))
+        matches!(
+            self,
+            Self::Write { .. } | Self::Fill { .. } | Self::Delete(_) | Self::Touch(_) | Self::Replicate(_)
+        )
+    }
+
+    /// The same write as a fill, if it can be one.
+    #[must_use]
+    #[inline]
+    pub fn to_fill(self) -> Option<Self> {
+        let Self::Write { tag, expires_at, value, is_above_one: false } = self else { return None };
+        Some(Self::Fill { tag, expires_at, value })
     }
 }
 
@@ -129,6 +150,7 @@ impl<'a> Op<'a> {
         self.key.len()
             + match self.action {
                 Action::Write { value: body, .. }
+                | Action::Fill { value: body, .. }
                 | Action::Query { message: body, .. }
                 | Action::Edit(body)
                 | Action::Replicate(body)
@@ -162,6 +184,7 @@ impl<'a> Op<'a> {
                 value: bytes.0,
                 is_above_one: kind == WRITE_ABOVE_ONE,
             },
+            FILL => Action::Fill { tag: bytes.tag()??, expires_at: bytes.expiry()?, value: bytes.0 },
             PREPARE => Action::Round(Phase::Prepare, packet),
             ACCEPT => Action::Round(Phase::Accept, packet),
             GUESS => Action::Round(Phase::Guess, packet),
@@ -197,6 +220,7 @@ impl OpsMut {
                 Action::Replicate(_) => REPLICATE,
                 Action::Write { is_above_one: false, .. } => WRITE,
                 Action::Write { .. } => WRITE_ABOVE_ONE,
+                Action::Fill { .. } => FILL,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
                 Action::Round(Phase::Guess, _) => GUESS,
@@ -212,7 +236,7 @@ impl OpsMut {
                 | Action::Edit(message)
                 | Action::Replicate(message)
                 | Action::Round(_, Packet { bytes: message, .. }) => bytes.extend_from_slice(message),
-                Action::Write { tag, expires_at, value, .. } => {
+                Action::Write { tag, expires_at, value, .. } | Action::Fill { tag, expires_at, value } => {
                     bytes.extend_from_slice([tag_bytes(Some(tag)), expiry_bytes(expires_at)].as_flattened());
                     bytes.extend_from_slice(value);
                 }
@@ -266,9 +290,11 @@ impl Ops {
     #[inline]
     pub fn written(&self, op: &Op<'_>) -> Option<(Key, Change)> {
         let change = match op.action {
-            Action::Write { tag, expires_at, value, is_above_one } => {
+            Action::Write { tag, expires_at, value, .. } | Action::Fill { tag, expires_at, value } => {
                 let entry = Entry::live(tag, 0, expires_at, Value::new(self.0.slice_ref(value)).ok()?);
-                Change::Entry(entry.with_quorum_mark(is_above_one))
+                Change::Entry(
+                    entry.with_quorum_mark(matches!(op.action, Action::Write { is_above_one: true, .. })),
+                )
             }
             Action::Delete(tag) => Change::Entry(Entry::tombstone(tag)),
             Action::Touch(touch) => Change::Touch(touch),

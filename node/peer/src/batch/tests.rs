@@ -30,7 +30,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn operations_arrive_as_they_were_packed(
-        parts in vec((0..6, any::<(u16, u64)>(), bytes(), tag(), expiry(), bytes()), 0..8)
+        parts in vec((0..7, any::<(u16, u64)>(), bytes(), tag(), expiry(), bytes()), 0..8)
     ) {
         let mut packed = OpsMut::with_capacity(0);
         let mut sent = Vec::new();
@@ -41,6 +41,7 @@ proptest! {
                 Action::ReadVersion { with_hash: flag },
                 Action::Query { message: value, with_hash: flag },
                 Action::Write { tag, expires_at, value, is_above_one: flag },
+                Action::Fill { tag, expires_at, value },
                 Action::Delete(tag),
                 Action::Touch(Touch { tag, count: *vnode % 100, expires_at, stamp: Tag::FIRST, value_hash: *fence }),
             ];

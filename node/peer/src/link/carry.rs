@@ -1,20 +1,21 @@
 //! Moves operations and answers over the streams of one link, one stream after the other.
 
 use super::{
-    CONNECT, Driver, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE, SPACING,
-    STALL, SWEEP, Waiter,
+    Ack, CONNECT, Driver, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE,
+    SPACING, STALL, SWEEP, Waiter,
+    acks::LONGEST_DELAY,
     dial::{Dialler, Stream, rejection},
     grpc,
     pace::Pace,
     pulse::Pulse,
-    queue::{Cargo, Queued},
+    queue::{Cargo, Queued, Urgency},
 };
 use crate::{
     Done, ReplicaError, ReplicaRequest,
     batch::{Answers, Source},
     forwarded::Scripts,
     handshake::{PROTOCOL_OF_SCRIPTS, Proven},
-    limits,
+    limits, rare,
     stream::{BatchHead, Message, Reader, StreamError, Writer},
 };
 use futures::{
@@ -59,7 +60,8 @@ impl Driver {
     async fn exchange(&mut self, mut stream: Stream) -> LinkError {
         let Self { dialler, link, cluster, outgoing, in_flight } = self;
         let (link, cluster, in_flight, pulse) = (&**link, &**cluster, &*in_flight, &link.pulse);
-        let mut broken = pin!(link.broken.notified());
+        let broken = pin!(link.broken.notified());
+        let mut broken = rare(broken);
         let mut sweeping = pin!(sweep(in_flight, pulse, link, cluster));
         // Streams that were replaced, until their last answers have come.
         let mut past = FuturesUnordered::new();
@@ -69,7 +71,8 @@ impl Driver {
             let mut receiving = Box::pin(receive(reader, link, cluster, in_flight, pulse));
             {
                 let mut transmitting = pin!(transmit(outgoing, &mut writer, in_flight, link, cluster, pulse));
-                let mut renewing = pin!(renew(dialler, &proven, link, pulse));
+                let renewing = pin!(renew(dialler, &proven, link, pulse));
+                let mut renewing = rare(renewing);
                 stream = loop {
                     tokio::select! {
                         biased;
@@ -116,8 +119,8 @@ impl Link {
         queue.batch_ops = if has_frames { limits::BATCH_OPS } else { limits::WRITES };
     }
 
-    /// Takes as much from the front of the queue as one message has room for.
-    fn take_message(&self, taken: &mut Vec<Queued>) {
+    /// Takes as much from the front of the queue as one message has room for. Returns whether its acknowledgement is delayed.
+    fn take_message(&self, taken: &mut Vec<Queued>, now: Instant) -> bool {
         let (mut queue, mut bytes) = (self.queue.lock(), 0);
         while bytes < limits::PEER_BATCH_BYTES
             && taken.len() < limits::PEER_BATCH_OPS
@@ -130,6 +133,13 @@ impl Link {
             taken.push(queued);
         }
         self.is_due.store(!queue.items.is_empty(), Ordering::Relaxed);
+        let may_delay = matches!(&taken[..], [only] if only.urgency() < Urgency::Answer)
+            && self.takes_fills()
+            && !self.has_backlog();
+        let is_delayed = !taken.is_empty() && queue.acks.send(may_delay, self.gathered.age(now));
+        self.delayed_acks.store(queue.acks.delayed(), Ordering::Relaxed);
+        self.is_followed.store(queue.acks.is_followed(), Ordering::Relaxed);
+        is_delayed
     }
 }
 
@@ -216,11 +226,11 @@ async fn transmit(
             // In vain if there is no word by then: it is called again.
             let _ = timeout(SPACING, link.spoken.notified()).await;
         }
-        link.take_message(&mut taken);
         let (now, before) = (Instant::now(), outgoing.last_id);
+        let is_delayed = link.take_message(&mut taken, now);
         let (mut operations, mut bytes, mut last_batch) = (0, 0, None);
         for queued in taken.drain(..) {
-            let Some(sent) = outgoing.write(queued, writer, cluster, now) else { continue };
+            let Some(sent) = outgoing.write((queued, is_delayed), writer, cluster, now) else { continue };
             if let Waiter::Batch(flight) = &sent.waiter {
                 operations += flight.ops.len();
                 last_batch = Some(outgoing.last_id);
@@ -230,12 +240,14 @@ async fn transmit(
             bytes += sent.slot.bytes;
             in_flight.lock().insert(outgoing.last_id, sent);
         }
-        if let Some(id) = last_batch {
+        if let Some(id) = last_batch.filter(|_| !is_delayed) {
             pulse.lock().last_batch = id;
             link.lateness.asked(now - link.created);
         }
         if outgoing.last_id > before {
-            pulse.lock().asked(now);
+            if !is_delayed {
+                pulse.lock().asked(now);
+            }
             link.busy.notify_one();
             link.sent.count_batch(operations, bytes);
             outgoing.echo.repeat_into(writer, link.target.as_str());
@@ -260,7 +272,7 @@ impl Outgoing {
     /// Gives `queued` the next number and writes it. `None` if it has ended instead.
     fn write(
         &mut self,
-        queued: Queued,
+        (queued, is_delayed): (Queued, bool),
         writer: &mut Writer<LinkRequest>,
         cluster: &Cluster,
         now: Instant,
@@ -307,12 +319,17 @@ impl Outgoing {
             Cargo::Batch { flight, .. } => {
                 let head = BatchHead { id, deadline_ms };
                 self.echo.note_batch(head, flight.ops.as_bytes());
-                writer.push_batch(head, flight.ops.as_bytes());
+                match is_delayed {
+                    true => writer.push_unawaited(head, flight.ops.as_bytes()),
+                    false => writer.push_batch(head, flight.ops.as_bytes()),
+                }
                 Waiter::Batch(flight)
             }
         };
         self.last_id = id;
-        Some(InFlight { sent: now, deadline, is_copy, waiter, slot: queued.slot })
+        let (ack, deadline) =
+            if is_delayed { (Ack::Delayed(left), now + LONGEST_DELAY) } else { (Ack::Prompt, deadline) };
+        Some(InFlight { sent: now, deadline, is_copy, ack, waiter, slot: queued.slot })
     }
 }
 
@@ -341,8 +358,13 @@ async fn receive(
         let is_partial = matches!(next, Ok(None));
         let (now, view) = (Instant::now(), cluster.glance());
         let (mut last_sent, mut last_batch, mut last_reply) = (None, None, 0);
-        let mut take =
-            |id: u64| in_flight.lock().remove(&id).inspect(|it| last_sent = last_sent.max(Some(it.sent)));
+        let mut has_delayed = false;
+        let mut take = |id: u64| {
+            in_flight.lock().remove(&id).inspect(|it| match it.ack {
+                Ack::Prompt => last_sent = last_sent.max(Some(it.sent)),
+                _ => has_delayed = true,
+            })
+        };
         loop {
             match next {
                 Ok(Some(Message::One(reply))) => {
@@ -360,13 +382,19 @@ async fn receive(
                 Ok(Some(Message::Batch(head, answers))) => {
                     witness(view.me().as_str(), &answers);
                     let waiting = take(head.id);
-                    last_batch = last_batch.max(Some(head.id));
+                    if waiting.as_ref().is_none_or(|it| it.ack == Ack::Prompt) {
+                        last_batch = last_batch.max(Some(head.id));
+                    }
                     if let Some(InFlight {
-                        waiter: Waiter::Batch(mut flight), slot: _slot, deadline, ..
+                        waiter: Waiter::Batch(mut flight),
+                        slot: _slot,
+                        deadline,
+                        ack,
+                        ..
                     }) = waiting
                     {
                         // The owner was too busy for it: its writes become hints, not further requests.
-                        let is_dropped = answers.is_empty() && deadline <= now;
+                        let is_dropped = answers.is_empty() && (deadline <= now || ack != Ack::Prompt);
                         let answers = Answers::new(answers, flight.ops.len());
                         flight.land(if is_dropped { Err(ReplicaError::Timeout) } else { Ok(answers) });
                     }
@@ -389,9 +417,11 @@ async fn receive(
         }
         // Answers that nobody waits for any more are late, however short their timeouts were.
         let delay = last_sent.map_or(SILENCE, |sent| now.duration_since(sent).min(SILENCE));
-        link.quickest.fetch_min(delay.as_micros() as u32, Ordering::Relaxed);
-        link.last_delay.store(delay.as_micros() as u32, Ordering::Relaxed);
-        let owes_more = !in_flight.lock().is_empty();
+        if last_sent.is_some() || !has_delayed {
+            link.quickest.fetch_min(delay.as_micros() as u32, Ordering::Relaxed);
+            link.last_delay.store(delay.as_micros() as u32, Ordering::Relaxed);
+        }
+        let owes_more = in_flight.lock().values().any(|it| it.ack == Ack::Prompt);
         let (silence, sent_batch) = {
             let mut pulse = pulse.lock();
             pulse.answered(last_reply);
@@ -440,26 +470,42 @@ fn offer_record(link: &Link, cluster: &Cluster, now: Instant, offered: &mut Opti
     }
 }
 
-/// Ends operations whose deadline has passed, and pings an idle peer. Returns when the peer is to be given up.
+/// Begins the timeouts of the acknowledgements that have been delayed for long enough. Returns whether there are any.
+fn begin_delayed_timeouts(in_flight: &Mutex<InFlightById>, now: Instant) -> bool {
+    let mut has_any = false;
+    for operation in in_flight.lock().values_mut().filter(|it| it.deadline <= now) {
+        if let Ack::Delayed(timeout) = operation.ack {
+            (operation.ack, operation.deadline, has_any) = (Ack::Asked, now + timeout, true);
+        }
+    }
+    has_any
+}
+
+/// Ends operations whose deadline has passed, sends fills, and pings an idle peer. Returns when the peer is to be given up.
 async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Link, cluster: &Cluster) {
     let mut was_silent = false;
     loop {
         let (swept, idle) = (Instant::now(), || Pace::of(&cluster.glance()).idle());
-        while !pulse.lock().owes() && timeout(idle(), link.busy.notified()).await.is_err() {
+        let has_work = || pulse.lock().owes() || link.waiting() > 0;
+        while !has_work() && timeout(idle(), link.busy.notified()).await.is_err() {
             link.ping(SILENCE);
         }
         // The answer to a rare request saves a wake-up. A busy link would pay more for a new timer after each answer.
         let is_rare = swept.elapsed() > QUIET;
         // It needs no waker, because this task also receives.
-        let answered = poll_fn(|_| if pulse.lock().owes() { Poll::Pending } else { Poll::Ready(()) });
+        let answered = poll_fn(|_| if has_work() { Poll::Pending } else { Poll::Ready(()) });
         tokio::select! {
             biased;
             () = answered, if is_rare => {}
-            () = tokio::time::sleep(SWEEP) => {}
+            () = tokio::time::sleep_until(link.gathered.next_sweep(Instant::now())) => {}
         }
         let now = Instant::now();
         pulse.lock().look(now);
         link.queue.lock().close_old_batch(now);
+        link.send_old_fills(now);
+        if begin_delayed_timeouts(in_flight, now) {
+            link.ping(SILENCE);
+        }
         let is_spared = |id, it: &InFlight| {
             link.is_bulk
                 && it.is_copy
@@ -476,7 +522,14 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
                 // Requests on its key keep following it.
                 in_flight.lock().insert(
                     id,
-                    InFlight { sent, deadline: now + STALL, is_copy: false, waiter: Waiter::Nobody, slot },
+                    InFlight {
+                        sent,
+                        deadline: now + STALL,
+                        is_copy: false,
+                        ack: Ack::Prompt,
+                        waiter: Waiter::Nobody,
+                        slot,
+                    },
                 );
             }
             waiter.fail(ReplicaError::Timeout);

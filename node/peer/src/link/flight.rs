@@ -2,9 +2,10 @@
 
 use crate::{
     ReplicaError, ReplicaResult,
-    batch::{Answer, Answers, Change, Edits, OpsMut},
+    batch::{Action, Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
+use shoal_membership::hooks::mutant;
 use shoal_proto::types::{Key, NodeId, Tag, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::{
@@ -97,6 +98,13 @@ impl Flight {
                 let is_stored =
                     matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })));
                 let Some(op) = op.filter(|_| !is_stored) else { continue };
+                // As a hint it could bring back a key that a listing has left out meanwhile.
+                if matches!(op.action, Action::Fill { .. })
+                    && !matches!(answer, Ok(Answer::Written(_)))
+                    && !mutant::active("hint_fills")
+                {
+                    continue;
+                }
                 if let Some(edits) = ops.edits(&op) {
                     resend.follow_up_edits(&owner, edits, answer.is_ok());
                 } else if let Some(write) = ops.written(&op)

@@ -2,6 +2,7 @@
 //!
 //! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for gRPC.
 //! - `calls` sends typed calls.
+//! - `gathering` lets the writes that nobody waits for share messages, and `acks` their acknowledgements.
 //! - `pace` and `handshakes` keep the many links of a large cluster from overloading its nodes.
 //! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers,
 //!   and `writes` which writes it has not answered yet.
@@ -26,11 +27,13 @@
 //!
 //! A large write holds its place for 3 s beyond its timeout. Published messages wait for the writes on the other stream.
 
+mod acks;
 mod calls;
 mod carry;
 mod dial;
 mod echo;
 mod flight;
+mod gathering;
 mod grpc;
 mod handshakes;
 mod pace;
@@ -40,6 +43,7 @@ mod writes;
 
 pub use dial::{Connect, ConnectError};
 pub use flight::{Awaited, Landed, Resend, Resent, Ticket};
+pub use gathering::Gathered;
 pub use handshakes::Handshakes;
 pub use writes::PendingWrites;
 
@@ -63,7 +67,7 @@ use std::{
     hash::{BuildHasherDefault, DefaultHasher},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -106,21 +110,6 @@ pub struct LinkParts {
     pub handshakes: Handshakes,
 }
 
-/// Tells when a link has something that nobody waits for, and when that leaves.
-#[derive(Default)]
-pub struct Gathered {
-    /// [Writes](Link::gather) that are acknowledged already.
-    pub writes: Notify,
-    /// The edits of a [round](Link::ask_for_round) for an owner that its quorum can spare.
-    pub rounds: Notify,
-    /// Writes have begun to gather, and nobody has sent them yet.
-    pub has_writes: AtomicBool,
-    /// The node has other work, so they wait for more.
-    pub is_busy: AtomicBool,
-    /// A link has taken what was due.
-    pub left: Notify,
-}
-
 /// The handle of a link: what is queued and in flight on it.
 pub struct Link {
     target: NodeId,
@@ -132,6 +121,9 @@ pub struct Link {
     due: Notify,
     /// `gathered` has heard of the writes in the last batch. It changes under the lock of the queue.
     is_gathering: AtomicBool,
+    /// These two repeat what the queue's `acks` say, for those that take no lock.
+    is_followed: AtomicBool,
+    delayed_acks: AtomicUsize,
     gathered: Arc<Gathered>,
     outstanding: Arc<Outstanding>,
     sent: Arc<LinkCounters>,
@@ -153,7 +145,7 @@ pub struct Link {
     /// Why the last call has failed, until a stream stands. Held for an instant.
     dial_error: Mutex<Option<String>>,
     broken: Notify,
-    /// Something has been sent: there may be deadlines to watch.
+    /// Something has been sent, or fills have begun to gather: there may be deadlines to watch.
     busy: Notify,
     /// A stream is wanted now, where there is none or a silent one.
     wanted: Notify,
@@ -171,8 +163,19 @@ struct InFlight {
     deadline: Instant,
     /// It carries copies that an owner needs however long they take.
     is_copy: bool,
+    ack: Ack,
     waiter: Waiter,
     slot: Slot,
+}
+
+/// When the answer to a request or a batch comes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ack {
+    Prompt,
+    /// With a later answer. At its deadline a ping asks for it, and only then does this timeout begin.
+    Delayed(Duration),
+    /// That ping has been sent.
+    Asked,
 }
 
 enum Waiter {
@@ -210,6 +213,8 @@ impl Link {
             is_due: AtomicBool::new(false),
             due: Notify::new(),
             is_gathering: AtomicBool::new(false),
+            is_followed: AtomicBool::new(false),
+            delayed_acks: AtomicUsize::new(0),
             gathered,
             outstanding: Arc::new(Outstanding { writes, ..Outstanding::default() }),
             sent: counters,
@@ -373,7 +378,7 @@ impl Link {
     fn close(&self) {
         self.up.store(false, Ordering::Release);
         let mut queue = self.queue.lock();
-        queue.is_open = false;
+        (queue.is_open, queue.acks) = Default::default();
         let unsent = std::mem::take(&mut queue.items);
         drop(queue);
         unsent.into_iter().for_each(|queued| queued.fail(ReplicaError::Unreachable));

@@ -4,6 +4,7 @@
 
 use super::{
     Awaited, Link,
+    acks::Acks,
     flight::{Flight, Resend, Ticket},
     writes::{PendingWrite, PendingWrites},
 };
@@ -42,6 +43,7 @@ pub(super) struct Queue {
     pub(super) last_bytes: usize,
     /// The last batch takes no further operations.
     is_last_closed: bool,
+    pub(super) acks: Acks,
 }
 
 pub(super) struct Queued {
@@ -56,7 +58,16 @@ pub(super) enum Cargo {
         flight: Flight,
         opened: Instant,
         timeout: Duration,
+        urgency: Urgency,
     },
+}
+
+/// What about an operation is urgent. A batch has the greatest urgency among its operations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    None,
+    Delivery,
+    Answer,
 }
 
 /// Operations and bytes that wait for an answer or for the wire.
@@ -115,6 +126,10 @@ impl Drop for Slot {
 }
 
 impl Queued {
+    pub(super) fn urgency(&self) -> Urgency {
+        if let Cargo::Batch { urgency, .. } = self.cargo { urgency } else { Urgency::Answer }
+    }
+
     pub(super) fn fail(self, error: ReplicaError) {
         match self.cargo {
             Cargo::Request(request) => request.done.call(Err(error)),
@@ -172,7 +187,7 @@ impl Link {
         resend: &Arc<dyn Resend>,
         (awaited, label): (&mut Awaited<L>, L),
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), timeout, Some(resend), |flight, place| {
+        self.pack((Some(op), Urgency::Answer), timeout, Some(resend), |flight, place| {
             awaited.add(&flight.landing, label, place)
         })?;
         self.make_due();
@@ -191,7 +206,7 @@ impl Link {
         may_gather: bool,
     ) -> Result<Ticket, ReplicaError> {
         let mut ticket = None;
-        self.pack(Some(op), timeout, None, |flight, place| {
+        self.pack((Some(op), Urgency::Answer), timeout, None, |flight, place| {
             ticket = Some(Ticket(flight.landing.clone(), place));
             if may_gather && place == 0 {
                 self.gathered.rounds.notify_one();
@@ -203,38 +218,11 @@ impl Link {
         ticket.ok_or(ReplicaError::Overloaded)
     }
 
-    /// Adds a write that nobody waits for. It leaves with whatever leaves next, or at [`Link::send_gathered`].
-    ///
-    /// # Errors
-    /// When nothing is sent.
-    #[inline]
-    pub fn gather(
-        &self,
-        op: &Op<'_>,
-        timeout: Duration,
-        resend: &Arc<dyn Resend>,
-    ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), timeout, Some(resend), |_, _| {
-            if !self.is_gathering.load(Relaxed) {
-                self.is_gathering.store(true, Relaxed);
-                self.gathered.has_writes.store(true, Relaxed);
-                self.gathered.writes.notify_one();
-            }
-        })
-    }
-
-    /// Sends the writes that have gathered.
-    pub fn send_gathered(&self) {
-        if !self.queue.lock().items.is_empty() {
-            self.make_due();
-        }
-    }
-
     /// Whether a message is about to leave, so that one more operation costs only its bytes. A peer that lags does not count.
     #[must_use]
     #[inline]
     pub fn is_leaving(&self) -> bool {
-        self.is_due() && self.waiting() <= PROMPT
+        self.is_due() && self.waiting() <= PROMPT + self.delayed_acks.load(Relaxed)
     }
 
     #[inline]
@@ -244,7 +232,7 @@ impl Link {
 
     /// Sends an empty batch, which the peer must answer.
     pub(super) fn ping(&self, timeout: Duration) {
-        if self.pack(None, timeout, None, |_, _| ()).is_ok() {
+        if self.pack((None, Urgency::Answer), timeout, None, |_, _| ()).is_ok() {
             self.make_due();
         }
     }
@@ -253,7 +241,10 @@ impl Link {
     pub fn drain(&self, timeout: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
         (self.waiting() > 0).then_some(())?;
         let mut awaited = Awaited::default();
-        self.pack(None, timeout, None, |flight, place| awaited.add(&flight.landing, (), place)).ok()?;
+        self.pack((None, Urgency::Answer), timeout, None, |flight, place| {
+            awaited.add(&flight.landing, (), place)
+        })
+        .ok()?;
         self.make_due();
         let landed = poll_fn(move |context| awaited.poll_landed(context));
         Some(async move { _ = tokio::time::timeout(timeout, landed).await })
@@ -261,9 +252,9 @@ impl Link {
 
     /// Adds `op` to the last batch, or to a new one. Tells `packed` where.
     #[inline]
-    fn pack(
+    pub(super) fn pack(
         &self,
-        op: Option<&Op<'_>>,
+        (op, its_urgency): (Option<&Op<'_>>, Urgency),
         needed: Duration,
         resend: Option<&Arc<dyn Resend>>,
         packed: impl FnOnce(&Flight, usize),
@@ -273,10 +264,10 @@ impl Link {
             self.open_batch(&mut queue)?;
         }
         let last = queue.items.back_mut().map(|Queued { cargo, slot }| (cargo, slot));
-        let Some((Cargo::Batch { flight, timeout, .. }, slot)) = last else {
+        let Some((Cargo::Batch { flight, timeout, urgency, .. }, slot)) = last else {
             return Err(ReplicaError::Overloaded);
         };
-        *timeout = needed.max(*timeout);
+        (*timeout, *urgency) = (needed.max(*timeout), its_urgency.max(*urgency));
         let Some(op) = op else {
             packed(flight, 0);
             return Ok(());
@@ -300,7 +291,8 @@ impl Link {
         }
         self.is_gathering.store(false, Relaxed);
         let flight = Flight::with_capacity(queue.last_bytes.clamp(USUAL_BYTES, limits::BATCH_BYTES));
-        let cargo = Cargo::Batch { flight, opened: Instant::now(), timeout: Duration::ZERO };
+        let cargo =
+            Cargo::Batch { flight, opened: Instant::now(), timeout: Duration::ZERO, urgency: Urgency::None };
         queue.items.push_back(Queued { cargo, slot });
         queue.is_last_closed = false;
         Ok(())
@@ -312,7 +304,7 @@ impl Link {
 
     /// Wakes the driver. It clears the flag under the queue's lock, before it takes what is there.
     #[inline]
-    fn make_due(&self) {
+    pub(super) fn make_due(&self) {
         if !self.is_due() && !self.is_due.swap(true, Relaxed) {
             self.due.notify_one();
         }
@@ -345,8 +337,12 @@ mod tests {
     #[test]
     fn a_batch_that_has_waited_long_takes_no_further_operations() {
         let (mut queue, opened) = (Queue { batch_ops: 8, ..Queue::default() }, Instant::now());
-        let cargo =
-            Cargo::Batch { flight: Flight::with_capacity(0), opened, timeout: Duration::from_secs(1) };
+        let cargo = Cargo::Batch {
+            flight: Flight::with_capacity(0),
+            opened,
+            timeout: Duration::from_secs(1),
+            urgency: Urgency::Answer,
+        };
         queue.items.push_back(Queued { cargo, slot: Arc::<Outstanding>::default().slot(0).unwrap() });
         for (waited_ms, is_open) in [(20, true), (200, false)] {
             queue.close_old_batch(opened + Duration::from_millis(waited_ms));

@@ -79,6 +79,13 @@ impl PendingWrites {
         self.last().is_some() && self.keys.as_ref().is_some_and(|keys| keys.lock().contains_key(key))
     }
 
+    /// Whether there are none.
+    #[must_use]
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.last().is_none()
+    }
+
     /// Waits for the writes that are pending now, at most for `limit`. `None` if there is nothing to wait for.
     pub fn answered(self: &Arc<Self>, limit: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
         let last = self.last().filter(|_| self.ended.load(SeqCst) >= self.overdue.load(SeqCst))?;

@@ -187,6 +187,8 @@ calls! {
     58 Vouch { values: Vec<(HashedKey, Tag)> } -> Vec<bool>;
     /// Does nothing. Release 0.1.5 tells by it that a write without a mark was above ONE, which such a write counts as anyway.
     59 NoteQuorum { key: HashedKey } -> ();
+    /// For each vnode, a sum over the unsettled versions up to `through` that the node has seen, whether or not it still knows them.
+    70 SumSeenVersions { vnodes: Vec<Vnode>, through: Tag } -> Vec<Option<u64>>;
 
     /// The vnodes that the node holds in full.
     60 ListReadyVnodes -> Vec<Vnode>;

@@ -133,6 +133,10 @@ fn samples() -> Vec<(Request, Reply)> {
             FindExtraCopies { vnode: Vnode(1), versions: vec![(2, refetched.entry.rank())] }.into(),
             Reply::FindExtraCopies(vec![true]),
         ),
+        (
+            SumSeenVersions { vnodes: vec![Vnode(3)], through: Tag::FIRST }.into(),
+            Reply::SumSeenVersions(vec![Some(7)]),
+        ),
         (NoteQuorum { key: (Vnode(3), 7) }.into(), Reply::NoteQuorum(())),
         (ClusterEvicts.into(), Reply::ClusterEvicts(Some(false))),
         (LacksEvicted.into(), Reply::LacksEvicted(true)),

@@ -8,6 +8,7 @@
 //!        kind 1: Request or Reply
 //!        kind 2: id:u64 deadline_ms:u32, and a packed batch or its answers
 //!        kind 3: id:u64 deadline_ms:u32, and a packed atomic operation or its output
+//!        kind 4: as kind 2, but its answers leave only with later ones
 //! ```
 
 use super::{BatchHead, Envelope, Message, Socket, StreamError};
@@ -25,6 +26,7 @@ const HANDSHAKE: u8 = 0;
 const ONE: u8 = 1;
 const BATCH: u8 = 2;
 const ATOMIC: u8 = 3;
+const UNAWAITED: u8 = 4;
 /// No message of the handshake has this field, so every release skips it.
 const PADDING_FIELD: u32 = 2_047;
 const HEAD_BYTES: usize = 5;
@@ -94,9 +96,13 @@ impl FrameReader {
         Ok(Some(match kind {
             HANDSHAKE => Message::Handshake(E::decode(body).map_err(undecodable)?),
             ONE => Message::One(E::Item::decode(body).map_err(undecodable)?),
-            BATCH | ATOMIC if len >= BATCH_HEAD_BYTES => {
+            BATCH | ATOMIC | UNAWAITED if len >= BATCH_HEAD_BYTES => {
                 let head = BatchHead { id: body.get_u64_le(), deadline_ms: body.get_u32_le() };
-                if kind == BATCH { Message::Batch(head, body) } else { Message::Atomic(head, body) }
+                match kind {
+                    BATCH => Message::Batch(head, body),
+                    ATOMIC => Message::Atomic(head, body),
+                    _ => Message::Unawaited(head, body),
+                }
             }
             _ => return Err(StreamError::Malformed("unknown kind")),
         }))
@@ -138,7 +144,15 @@ impl FrameWriter {
     }
 
     pub(super) fn push_batch(&mut self, head: BatchHead, bytes: &[u8]) {
-        self.begin(BATCH, BATCH_HEAD_BYTES + bytes.len());
+        self.push_packed(BATCH, head, bytes);
+    }
+
+    pub(super) fn push_unawaited(&mut self, head: BatchHead, bytes: &[u8]) {
+        self.push_packed(UNAWAITED, head, bytes);
+    }
+
+    fn push_packed(&mut self, kind: u8, head: BatchHead, bytes: &[u8]) {
+        self.begin(kind, BATCH_HEAD_BYTES + bytes.len());
         self.buffer.put_u64_le(head.id);
         self.buffer.put_u32_le(head.deadline_ms);
         self.buffer.put_slice(bytes);

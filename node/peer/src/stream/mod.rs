@@ -42,6 +42,8 @@ pub(crate) enum Message<E: Envelope> {
     One(E::Item),
     /// Packed operations, or their answers. Only frames carry them.
     Batch(BatchHead, Bytes),
+    /// Packed writes whose acknowledgement is delayed until another answer leaves.
+    Unawaited(BatchHead, Bytes),
     /// A packed atomic operation for its leader, or its output. It is no part of a batch, because its answer comes later.
     Atomic(BatchHead, Bytes),
 }
@@ -185,6 +187,13 @@ impl<E: Envelope> Writer<E> {
     pub(crate) fn push_batch(&mut self, head: BatchHead, bytes: &[u8]) {
         if let Self::Frames(frames) = self {
             frames.push_batch(head, bytes);
+        }
+    }
+
+    /// Only for a writer that [has frames](Self::has_frames).
+    pub(crate) fn push_unawaited(&mut self, head: BatchHead, bytes: &[u8]) {
+        if let Self::Frames(frames) = self {
+            frames.push_unawaited(head, bytes);
         }
     }
 

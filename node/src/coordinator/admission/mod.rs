@@ -187,6 +187,16 @@ impl Permit {
         self.core.aged(self.window, Instant::now()).window.allowance(self.weight)
     }
 
+    /// The weight of a command that may be slow.
+    pub(crate) fn slow_weight(&self) -> usize {
+        self.core.aged(self.window, Instant::now()).window.slow_weight()
+    }
+
+    /// Notes that so many such commands have ended.
+    pub(crate) fn finish_slow(&self, commands: usize) {
+        self.state().window.finish_slow(commands);
+    }
+
     /// Whether a request has to [queue](Self::queue).
     pub(crate) fn is_window_full(&self) -> bool {
         self.state().window.is_full()

@@ -4,7 +4,7 @@
 //! neither what a command costs nor which node is the bottleneck. A floor beneath that lets a burst begin, and sinks while most work is
 //! late.
 
-use crate::limits::{CORE_WINDOW, INITIAL_WINDOW, NODE_WINDOW};
+use crate::limits::{ATOMIC_WEIGHT, CORE_WINDOW, INITIAL_WINDOW, NODE_WINDOW, RESP_SLOW_WEIGHT};
 use std::time::Duration;
 
 /// Finished work is averaged over so many target times, because answers come in bursts.
@@ -23,6 +23,8 @@ pub(super) struct Window {
     pub(super) under_way: usize,
     /// What has lately finished per target time, as of `aged_at`.
     finished: f64,
+    /// The same for the number of scripts and other commands that may be slow.
+    finished_slow: f64,
     aged_at: Duration,
     floor: usize,
     highest_floor: usize,
@@ -33,13 +35,34 @@ impl Window {
     /// One of so many `parts` of a window, on one of so many `cores`.
     pub(super) fn new(cores: usize, parts: usize) -> Self {
         let (floor, largest) = (INITIAL_WINDOW / parts, (NODE_WINDOW / cores).max(CORE_WINDOW) / parts);
-        Self { under_way: 0, finished: 0.0, aged_at: Duration::ZERO, floor, highest_floor: floor, largest }
+        Self {
+            under_way: 0,
+            finished: 0.0,
+            finished_slow: 0.0,
+            aged_at: Duration::ZERO,
+            floor,
+            highest_floor: floor,
+            largest,
+        }
     }
 
     /// Lets time pass. It counts from any fixed instant.
     pub(super) fn age(&mut self, now: Duration, target: Duration) {
         let passed = now.saturating_sub(std::mem::replace(&mut self.aged_at, now));
-        self.finished *= (1.0 - passed.div_duration_f64(target) / MEMORY).max(0.0);
+        let kept = (1.0 - passed.div_duration_f64(target) / MEMORY).max(0.0);
+        (self.finished, self.finished_slow) = (self.finished * kept, self.finished_slow * kept);
+    }
+
+    /// Notes that so many commands have finished which might have been slow.
+    pub(super) fn finish_slow(&mut self, commands: usize) {
+        self.finished_slow += commands as f64 / MEMORY;
+    }
+
+    /// The weight of such a command. It sinks once more of them finish within the target time than the largest window would hold. That
+    /// proves them cheap, and most scripts are.
+    pub(super) fn slow_weight(&self) -> usize {
+        let fitting = self.largest as f64 / self.finished_slow.max(1.0);
+        (fitting as usize).clamp(ATOMIC_WEIGHT, RESP_SLOW_WEIGHT)
     }
 
     pub(super) fn finish(&mut self, weight: usize, took: Duration, target: Duration) {
@@ -114,6 +137,20 @@ mod tests {
         window.under_way = 0;
         flood(&mut window, 1, Duration::from_micros(1));
         assert_eq!(window.floor, INITIAL_WINDOW);
+    }
+
+    #[test]
+    fn scripts_weigh_less_only_while_many_finish() {
+        for (per_target, weight) in [(10, RESP_SLOW_WEIGHT), (1_000, 16), (100_000, ATOMIC_WEIGHT)] {
+            let mut window = Window::new(1, 1);
+            for turn in 1..100 {
+                window.age(turn * TARGET, TARGET);
+                window.finish_slow(per_target);
+            }
+            assert_eq!(window.slow_weight(), weight);
+            window.age(window.aged_at + 5 * TARGET, TARGET);
+            assert_eq!(window.slow_weight(), RESP_SLOW_WEIGHT);
+        }
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl Courier {
             None if count > 1 => self.send_each(sent, address, now),
             None => {
                 // A patch on the other stream must not overtake its base.
-                link.into_iter().for_each(|link| link.send_gathered());
+                link.into_iter().for_each(|link| link.send_all());
                 Sending::Each(vec![self.send_apart(sent).map(|_| Err(ReplicaError::Unreachable))])
             }
         }

@@ -272,11 +272,16 @@ impl Evidence {
         let is_undecided = is_evicted || (!is_on_quorum && !mutant::active("trust_undecided_edit"));
         let ends_by_edit = (may_store_anew || mutant::active("expiry_makes_an_edit"))
             && !mutant::active("forget_expired_edit");
-        // A quorum has evicted it, so a client may keep reading a miss and failing its compare-and-set.
-        let is_restored = is_settled
-            && may_store_anew
+        // If a quorum or the home has evicted it, a client may keep reading a miss and failing its compare-and-set.
+        let lacks = |promise: &Promise| is_settled && promise.copies[place].is_none();
+        let is_lacked_here = self.promises.first().is_some_and(|(_, own)| {
+            own.votes
+                && !mutant::active("refuse_key_that_home_lacks")
+                && (lacks(own) || own.copies[place].as_ref().is_some_and(|it| it.is_evicted))
+        });
+        let is_restored = may_store_anew
             && !(newest.dead || is_evicted)
-            && self.goal.is_met(|owner| self.promise(owner).is_some_and(|it| it.copies[place].is_none()));
+            && (is_lacked_here || self.goal.is_met(|owner| self.promise(owner).is_some_and(lacks)));
         Ok(Base {
             entry: Some(entry.ok_or(ValueLeftOut)?),
             needs_spreading: may_spread && !is_on_quorum && !is_settled,

@@ -104,7 +104,7 @@ impl OwnReads<'_> {
     #[inline]
     pub(crate) fn misses(
         &self,
-        (key, Located { vnode, .. }): (&[u8], Located),
+        (key, Located { vnode, hash }): (&[u8], Located),
         options: &RequestOptions,
         now: UnixMillis,
     ) -> bool {
@@ -119,6 +119,9 @@ impl OwnReads<'_> {
             local.read_in_place(view, (vnode, key), now, (Wanted::Nothing, false), |answer, _| {
                 is_miss = matches!(answer, Answer::Nothing { .. })
             });
+        }
+        if is_miss {
+            local.vnodes.misses.note_miss(vnode, Some(hash));
         }
         is_miss
     }
@@ -174,6 +177,8 @@ impl Coordinator {
         }
         if has_others && entry.is_some() {
             self.samples.read(name);
+        } else if has_others {
+            self.replicas.local.vnodes.misses.note_miss(vnode, Some(self.replicas.local.store.hash(key)));
         }
         Some((Found { asked: 1, answered: 1, ..Found::default() }.holding(entry), level))
     }
@@ -375,7 +380,14 @@ impl Coordinator {
             Err(_) => return None,
         }
         if outcome.asked > 1 {
-            self.write_later((view, vnode), key, change);
+            let is_fill =
+                |entry| self.replicas.local.is_fill((view, vnode), (key, entry), outcome.was_live, now);
+            self.write_later(
+                (view, vnode),
+                key,
+                change,
+                matches!(change, Change::Entry(entry) if is_fill(entry)),
+            );
         }
         if is_event {
             self.notify_written(key, change, outcome);
@@ -385,7 +397,7 @@ impl Coordinator {
     }
 
     #[inline]
-    fn write_later(&self, (view, vnode): Place<'_>, key: &Key, change: &Change) {
+    fn write_later(&self, (view, vnode): Place<'_>, key: &Key, change: &Change, is_fill: bool) {
         let (links, timeout) = (self.replicas.peers.links_of(view), self.config.live.request_timeout());
         let (action, fence) = (change.action(false), fence(view, vnode));
         for owner in view.co_owners(vnode) {
@@ -393,8 +405,11 @@ impl Coordinator {
                 .and_then(|it| in_batch(&links, owner, (vnode, key.as_bytes()), it))
                 .zip(action)
                 .is_some_and(|(link, action)| {
-                    link.gather(&Op { vnode, fence, key: key.as_bytes(), action }, timeout, &self.resend)
-                        .is_ok()
+                    let op = &Op { vnode, fence, key: key.as_bytes(), action };
+                    match is_fill {
+                        true => link.gather_fill(op, timeout, &self.resend).is_ok(),
+                        false => link.gather(op, timeout, &self.resend).is_ok(),
+                    }
                 });
             if !is_gathered {
                 drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone()));

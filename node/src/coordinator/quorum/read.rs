@@ -401,6 +401,12 @@ impl Read {
         self.gaps != 0
     }
 
+    /// Whether the miss of the owner at `place` needs no second owner.
+    #[inline]
+    pub(super) fn believes(&self, place: usize) -> bool {
+        self.terms.believed & 1 << place != 0 && !self.compares()
+    }
+
     /// The version whose payload it has.
     pub(super) fn known(&self) -> Option<Version> {
         self.newest.filter(|version| self.has_payload || version.dead)

@@ -4,7 +4,7 @@
 //! Of a write, how long it takes until all owners show it is measured.
 
 use super::{Plan, compare::divergence, delivery::Address, samples::WriteSample};
-use crate::{coordinator::Coordinator, limits};
+use crate::{coordinator::Coordinator, limits, replica::pacing::pause_for};
 use futures::{
     StreamExt as _,
     future::{join, join_all, ready},
@@ -12,14 +12,16 @@ use futures::{
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_peer::batch::Change;
 use shoal_proto::types::{Cause, Consistency, Entry, Key, ReadAnswer, ReplicaAnswer, ReplicaOp, Version};
-use std::{sync::Arc, time::Duration};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// How often copies of what was read are compared. Rarely enough that a busy node compares many at a time, which costs it little
 /// more than one.
-const COMPARED_EVERY: Duration = Duration::from_millis(20);
+const COMPARED_EVERY: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(200);
+/// Within those bounds, it waits for so many. The queue has room for a sudden rise.
+const COMPARED_TOGETHER: u64 = limits::SAMPLES_WAITING as u64 / 4;
 /// How long a write is left to spread before it is looked for again, at first...
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 /// ...and at most.
@@ -46,11 +48,12 @@ impl Coordinator {
 impl Sampler<'_> {
     /// Compares the copies of what was read, some at a time: then a node is asked for all of them with one message.
     async fn compare_each(&self, mut reads: mpsc::Receiver<Key>) {
-        let mut some = Vec::new();
-        while reads.recv_many(&mut some, limits::SAMPLES_WAITING).await > 0 {
+        let (mut some, mut taken_at) = (Vec::new(), Instant::now());
+        while let count @ 1.. = reads.recv_many(&mut some, limits::SAMPLES_WAITING).await {
+            let passed = std::mem::replace(&mut taken_at, Instant::now()).elapsed();
             let allowed = some.drain(..).filter(|_| self.coordinator.may_add());
             join_all(allowed.map(|key| async move { self.compare(&key).await })).await;
-            tokio::time::sleep(COMPARED_EVERY).await;
+            tokio::time::sleep(pause_for(COMPARED_TOGETHER, (count as u64, passed), COMPARED_EVERY)).await;
         }
     }
 

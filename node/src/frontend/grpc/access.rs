@@ -2,9 +2,10 @@
 
 use crate::{
     auth::{Identity, Scope},
-    frontend::{Authorizer, error_map, rare::rare},
+    frontend::{Authorizer, error_map},
 };
 use futures::{Stream, StreamExt as _};
+use shoal_peer::rare;
 use std::pin::pin;
 use tonic::{Request, Status};
 

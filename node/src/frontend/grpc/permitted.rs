@@ -2,11 +2,12 @@
 //!
 //! The socket is still read, because the replies to running calls need the client's window updates.
 
-use crate::{cores::permits::Permit, frontend::rare::rare};
+use crate::cores::permits::Permit;
 use futures::{Stream, StreamExt as _};
 use http::Request;
 use http_body_util::{BodyStream, StreamBody};
 use parking_lot::RwLock;
+use shoal_peer::rare;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

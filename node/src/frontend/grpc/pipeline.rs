@@ -3,7 +3,6 @@
 //! Operations run concurrently and are answered as they finish, so operations on the same key keep no order: a client
 //! that needs one waits for an answer before it sends the next operation.
 
-use crate::frontend::rare::rare;
 use crate::limits::{
     PIPELINE_BATCH_BYTES, PIPELINE_BATCH_OPS, PIPELINE_IN_FLIGHT, PIPELINE_LEAST_LEFT, PIPELINE_UNSENT_BYTES,
 };
@@ -11,6 +10,7 @@ use futures::{
     FutureExt, Stream, StreamExt,
     stream::{SelectAll, select_all},
 };
+use shoal_peer::rare;
 use shoal_proto::wire::kv::v1::operation_result::Result as Answer;
 use shoal_proto::wire::kv::v1::{
     CopyNotices, Operation, OperationResult, PipelineRequest, PipelineResponse, operation::Op,

@@ -8,7 +8,6 @@ use crate::{
         Cores,
         permits::{Permit, Validity},
     },
-    frontend::rare::rare,
     limits,
     lobby::{Lobby, Ticket},
     metrics::{Connections, Ending},
@@ -18,6 +17,7 @@ use axum::Router;
 use futures::{Stream, StreamExt as _};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use shoal_peer::rare;
 use std::{
     convert::Infallible,
     error::Error as _,

@@ -16,13 +16,13 @@ use crate::{
     frontend::{
         Backend as _, Command, Dispatcher,
         order::Written,
-        rare::rare,
         receive::{linger, receive},
     },
     limits,
     metrics::{Ending, Refused, Tally},
 };
 use bytes::BytesMut;
+use shoal_peer::rare;
 use shoal_proto::types::Keyspace;
 use std::{
     future::poll_fn,

@@ -335,7 +335,8 @@ impl<'a> Pipeline<'a> {
         let joined = self.joins_set(&plan).then(|| self.overlap.with_expiry(&plan)).flatten();
         self.note_slots(&plan, false);
         let overlap = joined.unwrap_or_else(|| self.overlap.with(&plan));
-        self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
+        self.admitted += 1;
+        self.weigh(terms.is_slow);
         self.bytes += command.payload_bytes();
         if let Commands::One(command) = plan.commands
             && let Ok((key, job)) = dispatcher.job_of(command)
@@ -449,9 +450,7 @@ impl<'a> Pipeline<'a> {
             Err(command) => command,
         };
         self.note(&command, &terms);
-        if terms.is_slow {
-            self.admitted += limits::RESP_SLOW_WEIGHT - 1;
-        }
+        self.weigh(terms.is_slow);
         match command {
             Command::Set(..) => self.send_now(command, terms),
             command if joins_same_slot || self.same_slot.takes(self.backend, &command, &terms) => {
@@ -472,7 +471,7 @@ impl<'a> Pipeline<'a> {
     ) -> Option<Answer> {
         self.log_reply(key, terms, &answer);
         if self.is_empty() {
-            self.admitted = 0;
+            (self.admitted, self.admission.slow) = (0, 0);
             return Some(answer);
         }
         self.running.push_back(ready(Share::of(&self.budget).charge(answer)).boxed());
@@ -619,7 +618,7 @@ impl<'a> Pipeline<'a> {
             let (answer, share) = gathering.finish();
             self.log_reply(key, &terms, &answer);
             if self.is_empty() {
-                self.admitted = 0;
+                (self.admitted, self.admission.slow) = (0, 0);
                 return Some(answer);
             }
             self.running.push_back(ready(share.charge(answer)).boxed());

@@ -109,6 +109,7 @@ impl Shard {
         cause: Cause,
         now: UnixMillis,
     ) -> PutOutcome {
+        self.doubt_if_late(place.vnode, entry.0.rank().stamp());
         self.put_within((Some(Allowance::Arena), None), place, entry, cause, Holders::of(cause), now)
     }
 

@@ -197,10 +197,12 @@ impl Shard {
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);
         if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
-            return self.remove_read(at, &value, hash);
+            return self.remove_for_room(at, &value, hash);
         }
         let fields = Fields { kind: Kind::EvictionRecord { hash }, key_len: 0, value_len: 0, ..value };
+        let list = self.entries.list(at);
         self.unlink(at, &value, hash);
+        self.entries.prefetch_last(list);
         // It counts as held all the same.
         if !self.insert(&New::without_value(hash, fields, &[]), Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);

@@ -102,9 +102,14 @@ impl Shard {
         self.policy.prefetch(hash);
     }
 
-    /// Prefetches the entry.
-    pub(crate) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
-        self.entries.prefetch_entry(vnode, hash);
+    /// Prefetches the entry. Returns where it lies, if it may have a second piece.
+    pub(crate) fn prefetch_entry(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+        self.entries.prefetch_entry(vnode, hash)
+    }
+
+    /// Prefetches that piece.
+    pub(crate) fn prefetch_piece(&self, at: Loc) {
+        self.entries.prefetch_piece(at);
     }
 
     /// Reports a use of a value in memory to the policy.

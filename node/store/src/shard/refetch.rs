@@ -93,11 +93,16 @@ impl Shard {
             || self.agreement.marks.of(place.vnode).confirmed >= Some(rank.stamp());
         self.copies.iter_mut().for_each(|copies| copies.keeps_share = false);
         let (cause, allowance) = (Cause::Rebuild, Some(Allowance::Limit));
-        is_known
+        let is_stored = is_known
             && matches!(
                 self.put_within((allowance, None), place, (entry, body), cause, Holders::Several, now),
                 PutOutcome::Stored { .. }
-            )
+            );
+        if is_stored && evicted.is_none() && self.agreement.marks.dropped(place.vnode) >= Some(rank.stamp()) {
+            // If this owner has never seen it, its sum differs from the others', as it would anyway.
+            self.agreement.digests.note_returned(place.vnode, place.hash, &rank);
+        }
+        is_stored
     }
 
     /// Notes that the key goes to an owner that has seen no tag above `clock`.

@@ -149,7 +149,7 @@ impl Shard {
                 }
                 (false, _) => self.counters.tombstones_dropped += 1,
             }
-            self.remove_read(at, &held, self.entries.hash(at));
+            self.remove_for_room(at, &held, self.entries.hash(at));
         }
         self.note_crowding();
     }

@@ -395,3 +395,34 @@ fn a_store_is_whole_until_it_does_without_a_value() {
     store.put_eviction_record(HERE, 7, small(5).rank(), NOW);
     assert!(!store.is_whole());
 }
+
+/// A store with room for so many `values` and no eviction record, which has got the keys with these numbers, each at that second.
+fn having_seen(values: u64, writes: impl IntoIterator<Item = (u64, u64)>) -> Store {
+    let store = store_of(values, 0);
+    store.seal(HERE, Tag::FIRST);
+    for (name, at) in writes {
+        store.put_copy(HERE, &key(&name.to_string()), &small(at), Cause::User, Holders::Several, NOW);
+    }
+    store
+}
+
+#[test]
+fn owners_that_have_forgotten_different_keys_have_seen_the_same_unless_one_has_missed_a_write() {
+    let writes = || (1..=18).map(|at| (at % 7, at));
+    let [small, large] = [2, 8].map(|values| having_seen(values, writes()));
+    assert_ne!(small.sum(HERE, tag(20), NOW), large.sum(HERE, tag(20), NOW));
+    let seen = large.sum_seen(HERE, tag(20));
+    assert!(seen.is_some() && small.sum_seen(HERE, tag(20)) == seen);
+    for missed in 1..=18 {
+        let lagging = having_seen(2, writes().filter(|(_, at)| *at != missed));
+        assert_ne!(lagging.sum_seen(HERE, tag(20)), seen, "without the write of second {missed}");
+    }
+}
+
+#[test]
+fn an_old_value_behind_a_forgotten_one_leaves_no_sum_to_compare_until_that_is_settled() {
+    let store = having_seen(2, (2..=8).map(|at| (at, at)).chain([(2, 1)]));
+    assert_eq!(store.sum_seen(HERE, tag(20)), None);
+    agree(&store, 12);
+    assert!(store.sum_seen(HERE, tag(20)).is_some());
+}

@@ -5,6 +5,7 @@ mod doubts;
 mod eviction;
 mod flash;
 mod full_nodes;
+mod home_alone;
 mod homes;
 // Elsewhere a socket may take a whole reply.
 #[cfg(target_os = "linux")]

@@ -65,6 +65,8 @@ pub(super) struct History {
     pub(super) is_at_one: bool,
     /// An owner that lacks the key is not known to be complete.
     pub(super) has_met_gap: bool,
+    /// This node's own copy has lacked the key.
+    pub(super) has_missed_here: bool,
     /// A read has turned to the leader for an owner that this node does not reach.
     pub(super) has_asked_leader: bool,
 }

@@ -111,7 +111,7 @@ impl Driver<'_, '_> {
             terms.believed = self.caught_up()
                 & places_of(view.owners(vnode), |it| !local.defers_to_home(view, vnode, Some(it)));
         } else if levels.miss.is_none()
-            && self.batch.coordinator.replicas.local.is_sure_of_misses(vnode, self.batch.now.millis())
+            && self.batch.coordinator.replicas.local.is_sure_of_misses(view, vnode, self.batch.now.millis())
         {
             terms.believed = places_of(view.owners(vnode), |it| Some(it) == view.my_index());
         }
@@ -241,7 +241,10 @@ impl Driver<'_, '_> {
             }
         }
         if matches!(answer, Answer::Nothing { .. }) {
-            local.vnodes.misses.note_miss(self.request.vnode);
+            let is_believed =
+                matches!(&self.request.stage, Stage::Reading(read) if read.believes(asked.place.into()));
+            local.vnodes.misses.note_miss(self.request.vnode, is_believed.then(|| local.store.hash_of(&key)));
+            self.request.history.has_missed_here = true;
         }
         match Vote::brief(&answer) {
             Some(vote) => self.count(asked, vote, payload),
@@ -427,6 +430,9 @@ impl Driver<'_, '_> {
             self.batch.coordinator.metrics.confirmed_reads.inc(self.read_level());
         }
         let found = self.found();
+        if self.request.history.has_missed_here && found.is_live() {
+            self.batch.coordinator.replicas.local.note_found_elsewhere(self.view(), self.request.vnode);
+        }
         self.after_owners(found);
     }
 

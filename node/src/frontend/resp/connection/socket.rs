@@ -8,7 +8,6 @@ use super::{
 use crate::{
     cores::permits::Validity,
     frontend::{
-        rare::rare,
         receive::{linger, receive},
         resp::{pipeline::hold::Hold, push::news::News, wire::output::Output},
     },
@@ -16,6 +15,7 @@ use crate::{
     metrics::Ending,
 };
 use futures::FutureExt as _;
+use shoal_peer::rare;
 use std::{future::pending, io, pin::pin};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf},

@@ -199,7 +199,8 @@ impl<'a> Pipeline<'a> {
         dispatcher.begin(&command, &terms.options, &mut self.tally);
         self.note(&command, &terms);
         self.overlap = Overlap::Mixed;
-        self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
+        self.admitted += 1;
+        self.weigh(terms.is_slow);
         self.admission.atomic += usize::from(matches!(command, Command::Perform(..)));
 
         let (Some(slots), Some(key)) = (&mut self.slots, command.key()) else {

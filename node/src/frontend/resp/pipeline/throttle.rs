@@ -21,6 +21,10 @@ pub(super) struct Admission {
     allowance: OnceCell<usize>,
     /// The commands under way that are atomic operations of their own.
     pub(super) atomic: usize,
+    /// Those that may be slow. Each counts as [`limits::RESP_SLOW_WEIGHT`] among the commands that are admitted.
+    pub(super) slow: usize,
+    /// Their weight in the window. It is looked up as the allowance is.
+    slow_weight: OnceCell<usize>,
     /// One of the commands may wait for another client or another region.
     pub(super) is_exempt: bool,
 }
@@ -46,13 +50,25 @@ impl Admission {
             if self.atomic > 1 {
                 permit.spread();
             }
-            permit.finish(commands);
+            if self.slow > 0 {
+                permit.finish_slow(self.slow);
+            }
+            permit.finish(commands - self.slow * (limits::RESP_SLOW_WEIGHT - 1));
         }
-        (self.atomic, self.is_exempt) = (0, false);
+        (self.atomic, self.slow, self.is_exempt) = (0, 0, false);
     }
 }
 
 impl Pipeline<'_> {
+    /// Counts a command that has begun as one that may be slow, if it `is_slow`.
+    #[inline]
+    pub(super) fn weigh(&mut self, is_slow: bool) {
+        if is_slow {
+            self.admitted += limits::RESP_SLOW_WEIGHT - 1;
+            self.admission.slow += 1;
+        }
+    }
+
     /// Whether the window has room for so many more commands.
     #[inline]
     pub(super) fn is_allowed(&self, commands: usize) -> bool {
@@ -95,12 +111,17 @@ impl Pipeline<'_> {
         let weight = if is_idle { 0 } else { self.weight() };
         self.admission.permit.iter_mut().for_each(|permit| permit.hold(weight));
         (self.admission.reserved, self.admission.allowance) = (None, OnceCell::new());
+        self.admission.slow_weight = OnceCell::new();
     }
 
     #[inline]
     fn weight(&self) -> usize {
+        let Admission { permit, atomic, slow, slow_weight, .. } = &self.admission;
+        let look_up = || permit.as_ref().map_or(limits::RESP_SLOW_WEIGHT, Permit::slow_weight);
+        let relief =
+            if *slow == 0 { 0 } else { slow * (limits::RESP_SLOW_WEIGHT - slow_weight.get_or_init(look_up)) };
         // A command of more keys runs them one batch after the other.
-        weight(self.admitted.min(limits::RESP_BATCH), self.bytes)
-            + self.admission.atomic * (limits::ATOMIC_WEIGHT - 1)
+        weight((self.admitted - relief).min(limits::RESP_BATCH), self.bytes)
+            + atomic * (limits::ATOMIC_WEIGHT - 1)
     }
 }

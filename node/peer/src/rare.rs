@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Polls `event` only after it has woken its task. `select!` would poll it in every turn, and each poll takes a lock.
-pub(super) fn rare<F: Future>(mut event: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
+pub fn rare<F: Future>(mut event: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
     let mut alarm: Option<Arc<Alarm>> = None;
     poll_fn(move |context| {
         if alarm.as_ref().is_some_and(|it| !it.has_rung.load(SeqCst) && it.task.will_wake(context.waker())) {
