@@ -49,6 +49,8 @@ const SCRIPTED: &[(&str, &str)] = &[
     ("flash reused a segment", "write-lost-on-flash"),
     ("flash write failed", "flash-without-space"),
     ("job redelivered", "death-after-a-pop"),
+    ("late fill evicted", "cache-aside-on-a-home"),
+    ("owners had seen the same versions", "cache-aside-on-a-home"),
     ("lease of a minority lapsed", "two-of-five-split-off"),
     ("older copy mended in the background", "sampled-read-of-a-missed-write"),
     ("owner caught up for fewer copies", "down-to-one-copy"),

@@ -61,7 +61,7 @@ drawn! {
         Outage, OutagesInTurn, RestartWhenFull, LeaveWhenFull, ChangeOfCopies, UnevenMemory, SoleCopies, Refetch, Forgetting,
         BriefOutage, Blackout, Standstill, RegionTrouble, GatewayStarts, GatewayApart, Throttle, Absence, Roll, OrderlyChange;
         Growth, DownToOneCopy, TooLittleMemory, RoomAgain, DeathOfTheReader, LateRefetch, DeathAfterPop, ListingDuringRefetch,
-        Laggard
+        Laggard, CacheAside
     }
 }
 

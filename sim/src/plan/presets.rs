@@ -121,6 +121,13 @@ impl Plan {
             (plan.shape.policy, plan.shape.grace, plan.shape.accept_loss) =
                 (Some("volatile-lru"), None, false);
         }
+        if episode == CacheAside {
+            // Other clients would keep a home from serving its keys alone.
+            plan.loads.clear();
+            plan.options = Options { old_nodes: [].into(), hint_window: 600 * SECOND, ..plan.options };
+            (plan.shape.policy, plan.shape.grace, plan.shape.accept_loss) =
+                (Some("volatile-lru"), None, false);
+        }
         plan
     }
 
@@ -136,6 +143,9 @@ impl Plan {
     }
 
     fn full(drawn: Options, rng: &mut StdRng) -> Self {
+        if drawn.stream("cluster client").random_ratio(1, 20) {
+            return Self::of_episode(CacheAside, drawn);
+        }
         let nodes = pick(rng, &[3, 3, 3, 3, 3, 3, 4, 4, 5]);
         let mut plan = Self::quiet(drawn, nodes, &[Load::Sessions]);
         plan.options.replicas = if nodes == 5 { pick(rng, &[3, 3, 5]) } else { 3 };

@@ -20,6 +20,20 @@ pub(super) const SCRIPTS: &[Script] = &[
     script("death-after-a-pop", &[]).playing(Play::Episode(Episode::DeathAfterPop)),
     script("edits-beside-a-slow-owner", &["search_holds_up_vnode", "search_finds_nothing"])
         .playing(Play::Episode(Episode::Laggard)),
+    script(
+        "cache-aside-on-a-home",
+        &[
+            "any_owner_believes_miss",
+            "overlook_other_writers",
+            "refuse_key_that_home_lacks",
+            "delay_any_write",
+            "delay_spared_fill",
+            "leave_writes_unasked",
+            "store_late_fill",
+            "hint_fills",
+        ],
+    )
+    .playing(Play::Episode(Episode::CacheAside)),
     // Node 3 answers nobody while it joins, for longer than the others wait for it.
     script("newcomer-that-is-silent", &[])
         .on(|options| Options { rebuild_patience: Duration::from_secs(1), ..with_a_gateway(options) })

@@ -217,7 +217,7 @@ impl<'a> Client<'a> {
 }
 
 /// All words of an answer.
-pub(super) fn text(output: &Output) -> String {
+pub(crate) fn text(output: &Output) -> String {
     match output {
         Output::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Output::Array(items) => Vec::from_iter(items.iter().map(text)).join(" "),

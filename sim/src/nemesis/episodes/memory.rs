@@ -228,9 +228,13 @@ impl Stage<'_> {
 
     pub(super) fn forget_beside(&self, keeper: usize, keys: &[Key]) {
         self.world.journal.note(&format!("all nodes but {keeper} evict the settled keys"));
+        self.forget_on(|node| node != keeper, keys);
+    }
+
+    pub(super) fn forget_on(&self, is_meant: impl Fn(usize) -> bool, keys: &[Key]) {
         let cluster = &self.world.cluster;
         let others =
-            cluster.running().filter(|(node, _)| *node != keeper).map(|(node, it)| (node, it.local()));
+            cluster.running().filter(|(node, _)| is_meant(*node)).map(|(node, it)| (node, it.local()));
         for (node, local) in others.filter(|(_, it)| it.store.stats().evictions > 0) {
             for key in keys {
                 if let Some(vnode) = local.cluster.view().vnode_of(key.as_bytes())

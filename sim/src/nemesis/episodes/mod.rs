@@ -1,6 +1,7 @@
 //! Plays the [episodes](Episode) of a run. Each draws its details for the members that there are, and brings along the calls for which
 //! it is dangerous. Afterwards an operator waits until the cluster has settled.
 
+mod cache_aside;
 mod laggard;
 mod machines;
 mod members;
@@ -104,6 +105,7 @@ impl Stage<'_> {
             Episode::GatewayApart => self.gateway_apart().await,
             Episode::Throttle => self.throttle().await,
             Episode::Laggard => self.laggard().await,
+            Episode::CacheAside => self.cache_aside().await,
             Episode::Absence => self.absence().await,
             Episode::Roll => self.roll().await,
             Episode::OrderlyChange => self.orderly_change().await,
