@@ -11,7 +11,7 @@
 //! `replica/doubts/` keeps doubts, and snapshots carry them. `sim/models/src/doubts.rs` checks these rules:
 //!
 //! 1. **Owners raise a doubt, and only about one that they see absent.** A coordinator that merely cannot reach an owner asks through another.
-//! 2. **They take no value in doubt from that owner,** by a round, a repair or a copy. Their copy would vouch for it.
+//! 2. **They take no value in doubt from that owner,** by a round, a repair, a copy or a fill. Their copy would vouch for it.
 //! 3. **The owner hides its values in doubt,** and `resolve` evicts those that no other owner holds. Any owner may evict at any time, so
 //!    quorums need no rule for it. If two halves of the owners doubt each other, neither hides anything.
 //! 4. **The others keep the doubt until the owner has resolved it.** It needs their answers for that, so they are not safe to stop.

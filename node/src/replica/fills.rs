@@ -1,18 +1,18 @@
 //! A *fill* is the write with which a client stores a value after its miss. In a full cache these are most writes, and the other owners
 //! keep them only as extra copies. So a home that [serves its keys alone](super::misses) lets them wait for a later message.
 //!
-//! Readers lose nothing by that, because an owner that lacks a key asks its home. A fill that comes late counts as evicted on arrival:
-//! an edit or a listing may have gone on without the home meanwhile, and have taken the key for missing.
+//! Readers lose nothing by that, because an owner that lacks a key asks its home. If the home is absent meanwhile, a listing or an edit may
+//! take the key for missing. The fill is then in doubt (`doubts/`), and counts as evicted on arrival.
 //!
 //! **Rejected:** the same for every value that is new to its home. Without a miss it may be an update, and other owners may hold the old
 //! value that the home has evicted.
 //!
-//! **Cost:** the death of a home loses its fills of the last 50 ms.
+//! **Cost:** the death of a home loses its fills of the last 50 ms. Another owner may then still hold an older value of such a key.
 
 use super::LocalReplica;
-use crate::{mutant, store::Holders};
+use crate::mutant;
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::types::{Entry, Key, UnixMillis, Vnode};
+use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Vnode};
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::Duration,
@@ -20,9 +20,7 @@ use std::{
 
 /// The misses that are remembered: those of 40 ms at 100,000 a second. A fill whose miss is forgotten leaves like any write.
 const REMEMBERED: usize = 4_096;
-/// A fill is late at this age. No request gives up a silent owner sooner.
-const LATE: Duration = Duration::from_millis(250);
-/// An older write would arrive late. Its client has chosen the timestamp.
+/// An older write is no fill. Its client has chosen the timestamp.
 const FRESH: Duration = Duration::from_millis(50);
 
 /// The keys that this node has lately reported as missing without asking another owner. A cell has the upper half of a hash.
@@ -82,7 +80,7 @@ impl LocalReplica {
             && (is_extra_copy() || mutant::active("delay_spared_fill"))
     }
 
-    /// Keeps only the eviction record of a fill that is late. Returns whether it is.
+    /// Keeps only the eviction record of a fill that is in doubt. Returns whether it is.
     #[inline]
     pub(super) fn evicts_late_fill(
         &self,
@@ -92,11 +90,12 @@ impl LocalReplica {
     ) -> bool {
         let version = entry.rank();
         let is_late =
-            now.saturating_since(version.tag.millis()) >= LATE && !mutant::active("store_late_fill");
+            self.doubts_value(|_| true, (vnode, key), &version) && !mutant::active("store_late_fill");
         if is_late {
             sometimes("late fill evicted");
             self.clock.observe(version.stamp());
-            self.store.note_evicted(vnode, self.store.hash(key), version, Holders::Several, now);
+            self.vnodes.losses.note_refused(now);
+            self.store.copy_eviction_record(vnode, self.store.hash(key), version, Cause::Round, now);
         }
         is_late
     }

@@ -15,7 +15,7 @@ impl Losses {
         self.discarded.fetch_max(now.0, SeqCst);
     }
 
-    /// It has had no room for a write.
+    /// It has had no room for a write, or has evicted it on arrival.
     pub(super) fn note_refused(&self, now: UnixMillis) {
         self.refused.fetch_max(now.0, SeqCst);
     }

@@ -435,15 +435,8 @@ impl Entries {
 
     /// Prefetches what removing the entry needs, and its predecessor in the list. Its key has this hash.
     pub(super) fn prefetch(&self, at: Loc, hash: u64) {
-        self.index.prefetch(self.vnode(at), hash);
         self.prefetch_neighbours(at);
-    }
-
-    /// Does the same for the last entry of `list`, which is likely to go next. The removal of the one before has just changed its header.
-    pub(super) fn prefetch_last(&self, list: usize) {
-        if let Some(at) = self.last(list) {
-            self.prefetch(at, self.hash(at));
-        }
+        self.index.prefetch(self.vnode(at), hash);
     }
 
     /// Prefetches the entries and the piece that this one points to.

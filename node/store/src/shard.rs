@@ -783,12 +783,12 @@ impl Shard {
         self.displace(at, fields.vnode, hash);
     }
 
-    /// The same for lack of room. Its version still counts as seen.
+    /// Removes an entry for lack of room. Its version still counts as seen.
     fn remove_for_room(&mut self, at: Loc, fields: &Fields, hash: u64) {
         self.agreement.digests.note_passed(fields.vnode, hash, &fields.rank());
         let list = self.entries.list(at);
         self.remove_read(at, fields, hash);
-        self.entries.prefetch_last(list);
+        self.prefetch_last(list);
     }
 
     /// Forgets an entry in favour of a newer version.

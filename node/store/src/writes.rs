@@ -186,13 +186,7 @@ impl Store {
         cause: Cause,
         now: UnixMillis,
     ) {
-        self.note_evicted(vnode, hash, version, Holders::of(cause), now);
-    }
-
-    /// The same for one that knows who relies on it.
-    #[doc(hidden)]
-    pub fn note_evicted(&self, vnode: Vnode, hash: u64, version: Version, holders: Holders, now: UnixMillis) {
-        self.lock_shard(hash).put_eviction_record(vnode, hash, version, holders, now);
+        self.lock_shard(hash).put_eviction_record(vnode, hash, version, Holders::of(cause), now);
     }
 
     /// The first name of [`Self::put_eviction_record`].

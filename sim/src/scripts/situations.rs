@@ -30,7 +30,8 @@ pub(super) const SCRIPTS: &[Script] = &[
             "delay_spared_fill",
             "leave_writes_unasked",
             "store_late_fill",
-            "hint_fills",
+            "hint_fill_in_doubt",
+            "drop_failed_fill",
         ],
     )
     .playing(Play::Episode(Episode::CacheAside)),

@@ -32,11 +32,11 @@ impl Acks {
     /// Notes a message that leaves `now`, and returns whether its acknowledgement is delayed. It `may_delay` if it is one batch of
     /// unawaited writes.
     pub(super) fn send(&mut self, may_delay: bool, now: Duration) -> bool {
-        self.followed.take_if(|at| now - *at >= FOLLOWED_FOR);
+        self.followed.take_if(|at| now.saturating_sub(*at) >= FOLLOWED_FOR);
         let is_delayed = may_delay
             && !self.is_followed()
             && self.delayed < MOST
-            && self.asked.is_some_and(|at| now - at < WINDOW);
+            && self.asked.is_some_and(|at| now.saturating_sub(at) < WINDOW);
         match is_delayed {
             true => self.delayed += 1,
             false => (self.asked, self.delayed) = (Some(now), 0),

@@ -5,8 +5,7 @@ use crate::{
     batch::{Action, Answer, Answers, Change, Edits, OpsMut},
 };
 use parking_lot::Mutex;
-use shoal_membership::hooks::mutant;
-use shoal_proto::types::{Key, NodeId, Tag, Vnode, WriteAnswer};
+use shoal_proto::types::{Entry, Key, NodeId, Tag, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::{
     sync::{Arc, OnceLock},
@@ -25,6 +24,9 @@ pub trait Resend: Send + Sync {
         write: (Key, Change),
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
+
+    /// Follows up a fill that `owner` has not answered.
+    fn follow_up_fill(&self, owner: &NodeId, key: &Key, entry: &Entry);
 
     /// Notes that an owner has `stored` the edits of these ballots.
     fn confirm_edits(&self, stored: Vec<(Vnode, Tag)>);
@@ -98,15 +100,12 @@ impl Flight {
                 let is_stored =
                     matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })));
                 let Some(op) = op.filter(|_| !is_stored) else { continue };
-                // As a hint it could bring back a key that a listing has left out meanwhile.
-                if matches!(op.action, Action::Fill { .. })
-                    && !matches!(answer, Ok(Answer::Written(_)))
-                    && !mutant::active("hint_fills")
-                {
-                    continue;
-                }
                 if let Some(edits) = ops.edits(&op) {
                     resend.follow_up_edits(&owner, edits, answer.is_ok());
+                } else if let (Action::Fill { .. }, Err(_)) = (op.action, &answer)
+                    && let Some((key, Change::Entry(entry))) = ops.written(&op)
+                {
+                    resend.follow_up_fill(&owner, &key, &entry);
                 } else if let Some(write) = ops.written(&op)
                     && let Some(resent) = resend.follow_up(&owner, write, answer)
                 {

@@ -113,6 +113,12 @@ impl Resend for Deliveries {
         self.leader.upgrade().iter().for_each(|leader| leader.follow_up(node, &edits.accept, is_reached));
     }
 
+    fn follow_up_fill(&self, node: &NodeId, key: &Key, entry: &Entry) {
+        if !crate::mutant::active("drop_failed_fill") {
+            self.hints.store_fill(node, key, entry);
+        }
+    }
+
     fn follow_up(
         &self,
         node: &NodeId,

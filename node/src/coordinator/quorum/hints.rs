@@ -73,6 +73,7 @@ struct Target {
 struct Hint {
     entry: Entry,
     stored: Instant,
+    is_fill: bool,
 }
 
 impl Hint {
@@ -100,6 +101,15 @@ impl Hints {
     /// Keeps `entry` for `target`, unless it keeps something newer. False when that would exceed the bound: it is dropped and
     /// counted, and read repair must find it.
     pub fn store(&self, target: &NodeId, key: &Key, entry: &Entry) -> bool {
+        self.keep(target, (key, entry), false)
+    }
+
+    /// Keeps a fill (`replica/fills.rs`) for `target`.
+    pub(super) fn store_fill(&self, target: &NodeId, key: &Key, entry: &Entry) {
+        self.keep(target, (key, entry), true);
+    }
+
+    fn keep(&self, target: &NodeId, (key, entry): (&Key, &Entry), is_fill: bool) -> bool {
         // Copied: both are slices of whatever buffer the request came in, which a hint would keep alive for minutes.
         let Some((key, entry)) = detached(key, entry) else { return false };
         let mut targets = self.targets.lock();
@@ -112,7 +122,7 @@ impl Hints {
         if older.is_some_and(|(version, _)| version >= entry.version()) {
             return true;
         }
-        let hint = Hint { entry, stored: Instant::now() };
+        let hint = Hint { entry, stored: Instant::now(), is_fill };
         let replaced = older.map_or(0, |(_, bytes)| bytes);
         let bytes = target.bytes - replaced + hint.bytes(&key);
         let too_many = bytes > self.bytes_per_target || total - replaced + hint.bytes(&key) > self.bytes;
@@ -186,7 +196,9 @@ impl Hints {
             after = Some(last.clone());
             let (outcomes, mut settled) = mpsc::channel(limits::HINTS_IN_FLIGHT);
             // A deletion that was just refused is probably being repeated. It must find the value itself, to count it.
-            let is_due = |(key, entry): &(Key, Entry)| !entry.rank().dead || !self.is_new(target, key);
+            let is_due = |(key, entry): &(Key, Entry)| {
+                !entry.rank().dead || !self.has(target, key, |it| it.stored.elapsed() < ROUND)
+            };
             for (key, entry) in batch.into_iter().filter(is_due) {
                 self.send(target, key, entry, replicas, cluster, outcomes.clone());
             }
@@ -200,9 +212,8 @@ impl Hints {
         }
     }
 
-    fn is_new(&self, target: &NodeId, key: &Key) -> bool {
-        let targets = self.targets.lock();
-        targets.get(target).and_then(|kept| kept.hints.get(key)).is_some_and(|it| it.stored.elapsed() < ROUND)
+    fn has(&self, target: &NodeId, key: &Key, is_meant: impl Fn(&Hint) -> bool) -> bool {
+        self.targets.lock().get(target).and_then(|kept| kept.hints.get(key)).is_some_and(is_meant)
     }
 
     /// Looks at the next few hints for `target`, and drops those that are not worth their memory. Returns whether there were any.
@@ -274,12 +285,17 @@ impl Hints {
         }
         let entry = if mutant::active("hint_new_tag") { retagged(entry, replicas) } else { entry };
         let (log, bytes) = (self.log.clone(), bytes_of(&key, &entry));
-        // The owners seal together, so a large value would cross the network only to be refused.
         let sealed = replicas.local.store.watermarks(plan.vnode).sealed;
+        // A fill goes as a repair, which its target evicts if it is in doubt. Only a hint may replace a value once its time is sealed.
+        let is_repair = sealed < Some(version.stamp())
+            && self.has(target, &key, |it| it.is_fill)
+            && !mutant::active("hint_fill_in_doubt");
+        let cause = if is_repair { Cause::Repair } else { Cause::Hint };
+        // The owners seal together, so a large value would cross the network only to be refused.
         let sealed = sealed.filter(|sealed| {
             bytes > limits::BULK_BYTES && version.stamp() <= *sealed && view.is_owner(plan.vnode)
         });
-        let op = ReplicaOp::Write { key: key.clone(), entry, cause: Cause::Hint };
+        let op = ReplicaOp::Write { key: key.clone(), entry, cause };
         let (local, node, metrics) = (replicas.local.clone(), target.clone(), self.metrics.clone());
         let (stamp, vnode) = (plan.stamp, plan.vnode);
         let done = Done::new(move |outcome| {

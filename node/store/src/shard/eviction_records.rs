@@ -28,6 +28,9 @@ impl Shard {
     ) {
         self.agreement.note_gap();
         self.refetches.cancel(hash);
+        if self.refetches.has_overtaken(hash, version.stamp()) {
+            self.agreement.digests.doubt(vnode, version.stamp());
+        }
         let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         let eviction_record = Fields {
             vnode,
@@ -202,7 +205,7 @@ impl Shard {
         let fields = Fields { kind: Kind::EvictionRecord { hash }, key_len: 0, value_len: 0, ..value };
         let list = self.entries.list(at);
         self.unlink(at, &value, hash);
-        self.entries.prefetch_last(list);
+        self.prefetch_last(list);
         // It counts as held all the same.
         if !self.insert(&New::without_value(hash, fields, &[]), Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);

@@ -97,6 +97,18 @@ impl Shard {
         self.copies.iter().for_each(|copies| copies.recent.prefetch(hash));
     }
 
+    /// Prefetches what evicting the last entry of `list` needs. The removal of the one before has just changed its header.
+    pub(super) fn prefetch_last(&self, list: usize) {
+        let Some(at) = self.entries.last(list) else { return };
+        let vnode = self.entries.vnode(at);
+        self.prefetch_table(vnode);
+        self.agreement.digests.prefetch(vnode);
+        self.agreement.marks.prefetch(vnode);
+        let hash = self.entries.hash(at);
+        self.copies.iter().for_each(|copies| copies.recent.prefetch(hash));
+        self.entries.prefetch(at, hash);
+    }
+
     /// Prefetches the key's use count.
     pub(crate) fn prefetch_uses(&self, hash: u64) {
         self.policy.prefetch(hash);

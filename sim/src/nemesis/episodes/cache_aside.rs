@@ -25,6 +25,8 @@ const REPEATS: usize = 4;
 const PROMPT: Duration = Duration::from_millis(10);
 /// ...and a fill by then.
 const FILLED: Duration = Duration::from_millis(60);
+/// A hint has arrived by then, and no pass of anti-entropy has begun.
+const HINTED: Duration = Duration::from_millis(600);
 const FRESH: &str = "writes reach their owners";
 const FOUND: &str = "held keys are found";
 
@@ -59,6 +61,7 @@ impl Stage<'_> {
             home.write_in_time(&own).await;
         }
         home.follow_fills(&own).await;
+        self.fill_across_pause(&home, &own).await;
         for outage in [Outage::Paused, Outage::Isolated] {
             self.list_across_fill((&home, &own), &keeper, outage).await;
         }
@@ -73,6 +76,16 @@ impl Stage<'_> {
         world.cluster.apply([Step::Mend { from: cut.0, to: cut.1 }]);
     }
 
+    /// A fill that has timed out in its queue still reaches the other owners, before anti-entropy could bring it.
+    async fn fill_across_pause(&mut self, home: &Client<'_>, tag: &str) {
+        let name = home.waiting_fill(tag).await;
+        self.take_away(home.via, Outage::Paused).await;
+        sleep(self.world.options.request_timeout + 2 * FILLED).await;
+        self.bring_back(home.via).await;
+        home.must_spread(&name, HINTED, "a fill that has timed out").await;
+        self.settle().await;
+    }
+
     /// The home is away just after a fill. If a listing leaves the key out, it stays gone.
     async fn list_across_fill(
         &mut self,
@@ -80,16 +93,18 @@ impl Stage<'_> {
         other: &Client<'_>,
         outage: Outage,
     ) {
-        home.miss_often(tag).await;
-        // An earlier wait for writes is forgotten with the first message after a second.
-        sleep(Duration::from_secs(1)).await;
-        home.fill(tag, " EX 3600").await;
-        sleep(FILLED).await;
-        let name = home.fill(tag, " EX 3600").await;
+        let name = home.waiting_fill(tag).await;
         self.take_away(home.via, outage).await;
         let list = async || other.call(format!("KEYS {name}")).await.map(|it| text(&it).contains(&name));
         let was_listed = list().await;
         sleep(Duration::from_millis(pick(&mut self.rng, &[0, 0, 200]))).await;
+        if matches!(outage, Outage::Isolated) {
+            // The fill that the network has held back arrives before its hint.
+            self.world.cluster.apply(Step::Pause(home.via));
+            self.bring_back(home.via).await;
+            sleep(HINTED).await;
+            self.world.cluster.apply(Step::Resume(home.via));
+        }
         self.settle().await;
         self.wait(8_000..9_000).await;
         if was_listed == Some(false) && list().await == Some(true) {
@@ -133,6 +148,16 @@ impl<'a> Client<'a> {
             self.call(line).await;
         }
         name
+    }
+
+    /// Makes a fill that has not left yet, and returns its name.
+    async fn waiting_fill(&self, tag: &str) -> String {
+        self.miss_often(tag).await;
+        // An earlier wait for writes is forgotten with the first message after a second.
+        sleep(Duration::from_secs(1)).await;
+        self.fill(tag, " EX 3600").await;
+        sleep(FILLED).await;
+        self.fill(tag, " EX 3600").await
     }
 
     /// Only a fill that the other owners may evict takes its time.
