@@ -50,6 +50,9 @@ impl Serve {
         for variable in settings::unknown_variables(&environment) {
             warn!(variable, "this variable is no setting and was not used");
         }
+        if let Some(error) = pod.as_ref().and_then(|pod| pod.zone_error.as_ref()) {
+            warn!(error, "cannot read the zone: this node keeps the one that the cluster knows");
+        }
         let listen = setup.node.listen;
         info!(
             node_id = %setup.node.node_id,

@@ -27,7 +27,8 @@ spec:
       # Their variables would look like settings.
       enableServiceLinks: false
       # A pod may spend the first half on waiting until it is safe to stop, and a minute of the second on its other steps.
-      terminationGracePeriodSeconds: {{ max .Values.terminationGracePeriodSeconds (ternary (add $snapshotSeconds 60 | mul 2) 0 (gt $snapshotSeconds 0)) }}
+      {{- $grace := max .Values.terminationGracePeriodSeconds (ternary (add $snapshotSeconds 60 | mul 2) 0 (gt $snapshotSeconds 0)) }}
+      terminationGracePeriodSeconds: {{ $grace }}
       securityContext: {{ toJson .Values.podSecurityContext }}
       {{- range $field, $value := pick .Values "affinity" "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
       {{- if $value }}
@@ -57,6 +58,7 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: TERMINATION_GRACE_PERIOD_SECONDS, value: {{ quote $grace }} }
             # node-redis keeps the address that MOVING names, and that of a pod does not last.
             - { name: SHOAL_MAINT_NOTIFICATIONS, value: "false" }
             # For `kubectl exec POD -- shoal status`.

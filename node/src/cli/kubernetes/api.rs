@@ -26,21 +26,22 @@ impl Api {
         Ok(Self { address })
     }
 
-    pub(super) async fn node(&self, name: &str) -> anyhow::Result<Value> {
-        self.get(&format!("/api/v1/nodes/{name}")).await
+    pub(super) async fn node(&self, name: &str, patience: Duration) -> anyhow::Result<Value> {
+        self.get(&format!("/api/v1/nodes/{name}"), patience).await
     }
 
     pub(super) async fn stateful_set(&self, name: &str) -> anyhow::Result<Value> {
         let namespace = account_file("namespace")?;
-        self.get(&format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}")).await
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
+        self.get(&path, limits::KUBERNETES_API_PATIENCE).await
     }
 
     /// Retries for a while if the server is unreachable or overloaded.
-    async fn get(&self, path: &str) -> anyhow::Result<Value> {
+    async fn get(&self, path: &str, patience: Duration) -> anyhow::Result<Value> {
         // The kubelet rotates both files.
         let (ca, token) = (account_file("ca.crt")?.into_bytes(), account_file("token")?);
         let client = Http::new(Some(Connector::new(&Client { ca, identity: None, name: None })?))?;
-        let deadline = Instant::now() + limits::KUBERNETES_API_PATIENCE;
+        let deadline = Instant::now() + patience;
         loop {
             let (error, is_transient) = match client.fetch(&self.address, path, Some(&token)).await {
                 Ok((StatusCode::OK, body)) => return Ok(serde_json::from_slice(&body)?),

@@ -3,11 +3,17 @@
 mod api;
 mod stop;
 
-use super::{output, settings::Flags};
+use super::{
+    output,
+    settings::{self, Flags, Layers, Setup},
+};
 use anyhow::Context as _;
 use api::Api;
 use clap::Args;
-use shoal_membership::{ClusterView, LogGate};
+use shoal_membership::{
+    ClusterView, LogGate,
+    env::{DiskState, StateFile as _},
+};
 use shoal_node::{RunningNode, limits};
 use shoal_proto::types::{Member, NodeState};
 use std::{sync::Arc, time::Duration};
@@ -17,6 +23,12 @@ use tracing::{info, warn};
 
 /// The pause before a pod that could not leave tries again.
 const LEAVE_AGAIN: Duration = Duration::from_secs(1);
+/// How long a pod asks for its zone if it has one already.
+const PATIENCE_OF_MEMBERS: Duration = Duration::from_secs(3);
+/// The variable with the pod's termination grace period in seconds, for when the StatefulSet cannot be read.
+const GRACE: &str = "TERMINATION_GRACE_PERIOD_SECONDS";
+/// That of the chart.
+const USUAL_GRACE: u64 = 600;
 
 /// The flags of `shoal serve` for pods.
 #[derive(Debug, Args)]
@@ -34,13 +46,15 @@ pub(crate) struct Pod {
     api: Api,
     stateful_set: String,
     ordinal: u64,
+    /// Why it has started in the zone of its ring record.
+    pub(crate) zone_error: Option<String>,
 }
 
 impl PodOptions {
     /// The pod, if the node runs as one. Its zone goes into `flags`.
     ///
     /// # Errors
-    /// Outside a StatefulSet, and when the labels cannot be read: a wrong zone would move keys.
+    /// Outside a StatefulSet, and when a pod that is no member cannot read the labels: a wrong zone would move keys.
     pub(crate) async fn discover(&self, flags: &mut Flags) -> anyhow::Result<Option<Pod>> {
         let Some(name) = &self.pod else { return Ok(None) };
         let (stateful_set, ordinal) = name
@@ -48,14 +62,31 @@ impl PodOptions {
             .and_then(|(set, ordinal)| Some((set.to_owned(), ordinal.parse().ok()?)))
             .with_context(|| format!("--pod {name}: expected a pod of a StatefulSet, such as shoal-0"))?;
         let api = Api::of_this_pod()?;
+        let mut zone_error = None;
         if let Some(label) = &self.zone_label {
-            let node = api.node(&variable("NODE_NAME")?).await.context("cannot read the zone")?;
-            if let Some(zone) = node["metadata"]["labels"][label].as_str().filter(|zone| !zone.is_empty()) {
-                flags.values.insert("zone", zone.to_owned());
-            }
+            let recorded = recorded_zone(flags);
+            let patience = recorded.as_ref().map_or(limits::KUBERNETES_API_PATIENCE, |_| PATIENCE_OF_MEMBERS);
+            let zone = match api.node(&variable("NODE_NAME")?, patience).await {
+                Ok(node) => node["metadata"]["labels"][label].as_str().map(str::to_owned),
+                Err(error) if recorded.is_some() => {
+                    zone_error = Some(output::one_line(&error));
+                    recorded
+                }
+                Err(error) => return Err(error.context("cannot read the zone")),
+            };
+            flags.values.extend(zone.filter(|zone| !zone.is_empty()).map(|zone| ("zone", zone)));
         }
-        Ok(Some(Pod { api, stateful_set, ordinal }))
+        Ok(Some(Pod { api, stateful_set, ordinal, zone_error }))
     }
+}
+
+/// The zone in which the node's last ring record has it. The start reports whatever cannot be read here.
+fn recorded_zone(flags: &Flags) -> Option<String> {
+    let environment = settings::environment();
+    let setup = Setup::new(&Layers::read(flags, &environment).ok()?.within_cgroup(), &environment).ok()?;
+    let record = DiskState::open(&setup.state_dir).ok()?.load().ok()??.record?;
+    let member = record.members().iter().find(|member| member.node_id == setup.node.node_id)?;
+    Some(member.zone.to_string())
 }
 
 impl Pod {
@@ -83,22 +114,24 @@ impl Pod {
 
     /// Leaves the cluster if the pod will not return. The node serves meanwhile.
     pub(crate) async fn before_stop(&self, node: &RunningNode) {
-        let set = match self.api.stateful_set(&self.stateful_set).await {
-            Ok(set) => set,
+        let (began, owners) = (Instant::now(), node.info().status().replicas.into());
+        let stop = match self.api.stateful_set(&self.stateful_set).await {
+            Ok(set) => Stop::of(&set, self.ordinal, owners),
             Err(error) => {
                 warn!(
                     error = output::one_line(&error),
                     "cannot read the StatefulSet: this node stays a member"
                 );
-                return;
+                let grace = variable(GRACE).ok().and_then(|it| it.parse().ok());
+                Stop::of_restart(grace.unwrap_or(USUAL_GRACE), owners)
             }
         };
-        match Stop::of(&set, self.ordinal, node.info().status().replicas.into()) {
+        match stop {
             Stop::Leave(patience) => match timeout(patience, leave(node, patience)).await {
                 Ok(()) => info!("the StatefulSet was scaled down: this node has left"),
                 Err(_) => warn!("this node stops without having left"),
             },
-            Stop::WhenSafe(patience) => until_safe(node, patience).await,
+            Stop::WhenSafe(patience) => until_safe(node, patience.saturating_sub(began.elapsed())).await,
             Stop::Now => {}
         }
     }

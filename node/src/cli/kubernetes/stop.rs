@@ -1,7 +1,7 @@
 //! Pure: what a terminating pod does. SIGTERM is the same for a restart and for scaling down; the StatefulSet tells them apart.
 //!
-//! It leaves only if it is surplus and enough pods remain for all owners. If it is killed first or cannot reach the API, it stays
-//! a member.
+//! It leaves only if it is surplus and enough pods remain for all owners. If it is killed first, it stays a member. If it
+//! cannot reach the API, it expects to return.
 
 use serde_json::Value;
 use std::time::Duration;
@@ -27,12 +27,15 @@ impl Stop {
             Self::Now
         } else if place(stateful_set, ordinal).is_none_or(|place| place >= replicas) {
             Self::Leave(Duration::from_secs(grace))
-        } else if owners > 1 {
-            // The other half is for the snapshot.
-            Self::WhenSafe(Duration::from_secs(grace / 2))
         } else {
-            Self::Now
+            Self::of_restart(grace, owners)
         }
+    }
+
+    /// The decision for a pod that will return, and is killed after `grace` seconds.
+    pub(super) fn of_restart(grace: u64, owners: u64) -> Self {
+        // The other half is for the snapshot.
+        if owners > 1 { Self::WhenSafe(Duration::from_secs(grace / 2)) } else { Self::Now }
     }
 }
 

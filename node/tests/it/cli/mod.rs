@@ -9,6 +9,7 @@ mod explain;
 mod live_settings;
 mod metrics;
 mod migration;
+mod pods;
 mod rdb;
 mod request_log;
 mod trace;
