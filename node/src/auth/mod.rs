@@ -133,7 +133,7 @@ impl Identity {
     /// Whether it may have lost a permission that it had `before`.
     pub(crate) fn may_have_less_than(&self, before: &Self) -> bool {
         self.scope() < before.scope()
-            || self.restrictions().is_some_and(|now| before.restrictions() != Some(now))
+            || self.restrictions().is_some_and(|now| before.restrictions().is_none_or(|it| !now.includes(it)))
     }
 }
 

@@ -177,6 +177,24 @@ impl Permissions {
             && self.channels.iter().any(Pattern::is_all)
     }
 
+    /// Whether it surely permits all that `other` does.
+    #[doc(hidden)]
+    pub fn includes(&self, other: &Self) -> bool {
+        let covers = |own: &Pattern, pattern: &Pattern| own.is_all() || own == pattern;
+        let named = self.commands.iter().chain(&other.commands).filter_map(|(_, commands)| match commands {
+            Commands::Named(_, first) => first.as_deref(),
+            _ => None,
+        });
+        let mut rows = table::all().flat_map(|row| std::iter::once(row).chain(row.subcommands));
+        let keeps = |row: &Command| {
+            let mut firsts = named.clone().chain([row.subcommand]).map(str::as_bytes);
+            firsts.all(|first| self.may_run(row, first) || !other.may_run(row, first))
+        };
+        other.keys.iter().all(|(access, pattern)| self.patterns(*access).any(|own| covers(own, pattern)))
+            && other.channels.iter().all(|pattern| self.channels.iter().any(|own| covers(own, pattern)))
+            && (self.commands == other.commands || rows.all(keeps))
+    }
+
     fn has_all_keys(&self, access: KeyAccess) -> bool {
         self.patterns(access).any(Pattern::is_all)
     }

@@ -141,6 +141,23 @@ mod tests {
     }
 
     #[test]
+    fn permissions_include_the_earlier_ones_unless_something_is_taken_away() {
+        let before = "~a:* %R~b &news +@list +client|id";
+        let includes = |change| {
+            let [now, before] = [format!("{before} {change}").as_str(), before].map(User::from_rules);
+            now.permissions.includes(&before.permissions)
+        };
+        for grant in ["", "~c", "%W~b", "allkeys", "&more", "allchannels", "+@hash", "+@all", "-get"] {
+            assert!(includes(grant), "{grant}");
+        }
+        for loss in
+            ["resetkeys ~a:*", "resetkeys %R~a:* ~b", "resetchannels", "-blpop", "-@slow", "-client|id"]
+        {
+            assert!(!includes(loss), "{loss}");
+        }
+    }
+
+    #[test]
     fn unknown_rules_and_commands_permit_nothing() {
         assert_eq!(User::from_rules("on nopass +@all db=1"), User::default());
         for (rules, expected) in

@@ -161,6 +161,18 @@ async fn a_lost_credential_ends_all_its_connections_waits_and_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn more_permissions_end_no_wait() {
+    let (cluster, mut admin) = node("old", false).await;
+    check(&mut admin, "ACL SETUSER old resetkeys resetchannels -@all ~jobs +@list +@connection", "OK").await;
+    for grant in ["~more:*", "+@hash", "&news", "allkeys"] {
+        let mut worker = resp(&cluster, "old", "PING\r\nBLPOP jobs 0", "+PONG").await;
+        eventually("it waits", async || cluster.metric(0, "shoal_resp_blocked_clients") == 1).await;
+        check(&mut admin, &format!("ACL SETUSER old {grant}; RPUSH jobs job"), "OK; 1").await;
+        worker.until("job").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fewer_permissions_end_what_needed_them_and_nothing_else() {
     for is_in_file in [true, false] {
         let (cluster, mut admin) = node("old", is_in_file).await;
