@@ -12,7 +12,7 @@ use shoal_proto::wire::{
     diagnostics::v1::diagnostics_server::SERVICE_NAME as DIAGNOSTICS, kv::v1::kv_server::SERVICE_NAME as KV,
     leases::v1::leases_server::SERVICE_NAME as LEASES,
 };
-use std::{pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     service::interceptor::{InterceptedService, Interceptor},
@@ -23,6 +23,10 @@ use tonic_reflection::server::Builder;
 
 /// The health of the server as a whole, in the protocol's words.
 const WHOLE: &str = "";
+/// The name under which it says what `/health/quorum` does.
+const QUORUM: &str = "quorum";
+/// Health also depends on timers and heartbeats, which no topology tells of.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Adds both services to a server. The health of the whole and of each service is `SERVING` while the node is ready:
 /// until `closing` is cancelled, which ends all watches.
@@ -67,7 +71,7 @@ pub fn mount(
     }
 }
 
-/// Follows whether the node is ready.
+/// Follows whether the node is ready, and whether it serves quorums.
 async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: CancellationToken) {
     let services = [
         WHOLE,
@@ -84,26 +88,28 @@ async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: C
         MEMBERS,
         DIAGNOSTICS,
     ];
-    let set = async |status| {
+    let set = async |services: &[&str], is_serving| {
+        let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
         for service in services {
             reporter.set_service_status(service, status).await;
         }
     };
-    set(ServingStatus::NotServing).await;
-    let mut was_ready = false;
-    // A node's own readiness is part of the topology it tells.
+    let mut groups = [(&services[..], false), (&[QUORUM][..], false)];
+    let all = Vec::from_iter(services.into_iter().chain([QUORUM]));
+    set(&all, false).await;
     let mut changes = pin!(info.topologies().take_until(closing.cancelled()));
-    while changes.next().await.is_some() {
-        let is_ready = info.is_ready();
-        // Every status that is set is told to all who watch.
-        if is_ready != was_ready {
-            set(if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
-            was_ready = is_ready;
+    while !matches!(tokio::time::timeout(LOOK_EVERY, changes.next()).await, Ok(None)) {
+        let now = [info.is_ready(), info.quorum_problem().is_none()];
+        for ((services, was_serving), is_serving) in groups.iter_mut().zip(now) {
+            // Every status that is set is told to all who watch.
+            if std::mem::replace(was_serving, is_serving) != is_serving {
+                set(services, is_serving).await;
+            }
         }
     }
-    set(ServingStatus::NotServing).await;
+    set(&all, false).await;
     // A watch without its service ends; until then it would hold up the server.
-    for service in services {
+    for service in all {
         reporter.clone().clear_service_status(service).await;
     }
 }

@@ -204,13 +204,22 @@ async fn health_follows_readiness_and_ends_with_the_node() {
     let serving =
         tokio::time::timeout(Duration::from_secs(20), watch.next()).await.expect("it becomes ready");
     assert_eq!(serving.unwrap().unwrap().status(), ServingStatus::Serving);
-    for service in ["", "shoal.kv.v1.Kv", "shoal.atomic.v1.Atomic", "shoal.admin.v1.Admin"] {
+    for service in ["", "quorum", "shoal.kv.v1.Kv", "shoal.atomic.v1.Atomic", "shoal.admin.v1.Admin"] {
         eventually("the whole and each service serve", async || {
             health.check(check(service)).await.unwrap().into_inner().status() == ServingStatus::Serving
         })
         .await;
     }
     assert_eq!(health.check(check("nobody")).await.unwrap_err().code(), Code::NotFound);
+    for i in [1, 2] {
+        cluster.kill_node(i).await;
+    }
+    for (service, status) in [("quorum", ServingStatus::NotServing), ("", ServingStatus::Serving)] {
+        eventually("the last node serves no quorum", async || {
+            health.check(check(service)).await.unwrap().into_inner().status() == status
+        })
+        .await;
+    }
     let stopping = Instant::now();
     cluster.stop_node(0).await;
     assert!(stopping.elapsed() < Duration::from_secs(4), "an open watch held the node up");
