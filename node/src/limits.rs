@@ -238,6 +238,8 @@ pub const HTTP_FETCH_BYTES: usize = 4 * 1024 * 1024;
 pub const HTTP_FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a pod tries to reach the Kubernetes API.
 pub const KUBERNETES_API_PATIENCE: Duration = Duration::from_secs(30);
+/// The name that a connection gives itself or its library. `client_memory` does not count it.
+pub(crate) const CLIENT_NAME_BYTES: usize = 4 * 1024;
 /// Connections accepted and not yet taken over by their frontend.
 pub const ACCEPTED_AHEAD: usize = 16;
 /// TLS handshakes under way at one frontend; one more ends that which has been under way for longest.

@@ -195,6 +195,9 @@ fn switch(text: &[u8]) -> Result<bool, CommandError> {
 
 /// A name that can stand in a line of `CLIENT LIST`: printable and without blanks.
 pub(in crate::frontend::resp) fn checked(name: Bytes, what: &'static str) -> Result<Bytes, CommandError> {
+    if name.len() > crate::limits::CLIENT_NAME_BYTES {
+        return Err(CommandError::LongName(what));
+    }
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(CommandError::Name(what));
     }

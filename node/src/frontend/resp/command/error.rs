@@ -81,6 +81,8 @@ pub(in crate::frontend::resp) enum CommandError {
     Database,
     #[error("{0} cannot contain spaces, newlines or special characters.")]
     Name(&'static str),
+    #[error("{0} cannot be longer than {most} bytes.", most = crate::limits::CLIENT_NAME_BYTES)]
+    LongName(&'static str),
     #[error("Transaction discarded because of previous errors.")]
     Aborted,
     #[error("Transaction discarded because of: {0}")]

@@ -73,6 +73,8 @@ async fn hello_chooses_the_protocol_and_a_password_that_nobody_asks_for_is_taken
     client.ask("HELLO", &hello("*", 16, 2)).await;
     client.ask("GET k", "$-1\r\n").await;
     client.ask("HELLO 3 SETNAME me", &hello("%", 8, 3)).await;
+    let long = format!("CLIENT SETNAME {}", "n".repeat(4097));
+    client.ask(&long, "-ERR Client names cannot be longer than 4096 bytes.\r\n").await;
     client.ask("CLIENT GETNAME", "$2\r\nme\r\n").await;
     client.ask("GET k", "_\r\n").await;
     client.ask("HELLO 4", "-NOPROTO unsupported protocol version\r\n").await;
