@@ -163,7 +163,7 @@ impl Expiry {
         let expires_at = self.tls.expires_at();
         let left = Duration::from_secs(expires_at).saturating_sub(now);
         let is_told = |(of, at): (u64, Duration)| of == expires_at && now.saturating_sub(at) < TELL_EVERY;
-        if left > EXPIRES_SOON || self.told.is_some_and(is_told) {
+        if now.as_secs() < self.tls.due_at(EXPIRES_SOON) || self.told.is_some_and(is_told) {
             return;
         }
         self.told = Some((expires_at, now));

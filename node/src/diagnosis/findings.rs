@@ -130,8 +130,8 @@ fn from_symptoms(node: &Node, is_alone: bool) -> Vec<Finding<'_>> {
         );
     }
     if let Some(notice) = &symptoms.notice {
-        let remedy = "Start the seed nodes. If they run, give this node their secret_file and cluster name, and open \
-                      the gossip port";
+        let remedy = "Start the seed nodes. If they run, check that seed names their gossip port, usually 7382, and open \
+                      that for UDP. Give this node their secret_file and cluster name";
         find(Kind::Notice, notice.clone(), is_alone.then_some(remedy));
     }
     if symptoms.other_secret > 0 {

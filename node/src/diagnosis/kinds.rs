@@ -82,6 +82,7 @@ kinds! {
     Other "other" Never,
     // `FewCopies` knows when it degrades all the same.
     FewCopies "few_copies" Never,
+    WeakSpot "weak_spot" Never,
 }
 
 impl Kind {

@@ -12,6 +12,7 @@ mod tests;
 pub mod traffic;
 mod troubles;
 mod vitals;
+mod weak_spot;
 pub mod wire;
 
 pub(crate) use copies::FewCopies;
@@ -19,6 +20,7 @@ pub(crate) use findings::AWAITS_CALL;
 #[doc(hidden)]
 pub use troubles::EXPIRES_SOON;
 pub(crate) use troubles::{Counts, Readings, SLOW_READ};
+pub(crate) use weak_spot::WeakSpot;
 
 use findings::Finding;
 use kinds::{Degrades, Kind};
@@ -76,6 +78,7 @@ pub(crate) struct Details {
     /// The members that answer, and whose gossip does not arrive.
     pub(crate) unheard: Vec<String>,
     pub(crate) few_copies: Option<FewCopies>,
+    pub(crate) weak_spot: Option<WeakSpot>,
 }
 
 /// How a cluster is, and why. Verdicts and kinds are text, so that a command can show those of a later release.
@@ -173,7 +176,8 @@ impl Diagnosis {
         let causes = findings
             .chunk_by(Finding::is_like)
             .map(merged)
-            .chain(details.few_copies.iter().map(FewCopies::cause));
+            .chain(details.few_copies.iter().map(FewCopies::cause))
+            .chain(details.weak_spot.iter().map(WeakSpot::cause));
         Self {
             verdict: verdict.into(),
             summary: summary(facts),

@@ -32,7 +32,7 @@ pub(crate) struct Readings {
     /// How much its counters have grown in the last ten minutes, and in the last whole minute.
     pub(crate) ten_minutes: Counts,
     pub(crate) minute: Counts,
-    /// The time until its certificate or one of the issuers expires.
+    /// The time until its certificate or one of the issuers expires, once it is time to renew that.
     pub(crate) certificate_left: Option<Duration>,
     /// Why it has refused changes of its files.
     pub(crate) refused_files: Vec<String>,

@@ -92,11 +92,10 @@ fn loss<'a>(node: &'a Node, vitals: &Vitals) -> Option<Finding<'a>> {
     let (vnodes, ago) = vitals.loss?;
     let kind = if ago < FRESH_LOSS { Kind::LostData } else { Kind::EarlierLoss };
     let problem = format!(
-        "found {} ago that too few owners remember {vnodes} vnodes, so keys are lost",
+        "found {} ago that too few owners remember {vnodes} vnodes, so keys may be lost",
         whole_seconds(ago)
     );
-    let remedy =
-        "`shoal restore` loads a backup, and snapshot_dir keeps the keys when all nodes stop in order";
+    let remedy = "If they are, `shoal restore` loads a backup over newer values. snapshot_dir keeps the keys when all nodes stop in order";
     Some(Finding::new(kind, node, problem, remedy))
 }
 

@@ -3,7 +3,7 @@
 use super::{NodeFacts, Parts, checks::keys_without_quorum_among, survey::call_each};
 use crate::{
     admin::{ClusterInfo as _, NodeStatus},
-    diagnosis::{Details, Diagnosis, Facts, FewCopies, Node},
+    diagnosis::{Details, Diagnosis, Facts, FewCopies, Node, WeakSpot},
     metrics::Family,
 };
 use futures::future::join3;
@@ -70,6 +70,7 @@ impl NodeFacts {
             troubles: [(view.me().to_string(), self.own_troubles())].into(),
             unheard: Vec::new(),
             few_copies: FewCopies::of(&view, self.parts.replicas),
+            weak_spot: WeakSpot::of(&view),
         }
     }
 

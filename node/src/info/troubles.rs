@@ -102,6 +102,7 @@ impl NodeFacts {
             uptime,
             certificate_left: tls
                 .as_ref()
+                .filter(|tls| tls.due_at(crate::diagnosis::EXPIRES_SOON) <= now.as_secs())
                 .map(|tls| Duration::from_secs(tls.expires_at()).saturating_sub(now)),
             regions,
             misses_members: cluster.view().members().iter().any(|member| !member.live),

@@ -23,6 +23,9 @@ pub(super) struct Chain {
     ca_ends_at: Option<u64>,
 }
 
+/// Tools renew a certificate before the last of so many parts of its life.
+const LAST_PART: u64 = 5;
+
 /// One certificate. Times are seconds of Unix time.
 pub(super) struct Link {
     pub(super) subject: String,
@@ -76,6 +79,19 @@ impl Chain {
     /// The earliest end. rustls ignores that of a CA, but most clients do not.
     pub(super) fn expires_at(&self) -> u64 {
         self.path.iter().map(|link| link.ends_at).chain(self.ca_ends_at).min().unwrap_or_default()
+    }
+
+    /// When it is time to renew one of them. A certificate that lasts for days is renewed later than `notice` before its end.
+    pub(super) fn due_at(&self, notice: Duration) -> u64 {
+        let notice = notice.as_secs();
+        let due =
+            |link: &Link| link.ends_at - notice.min(link.ends_at.saturating_sub(link.begins_at) / LAST_PART);
+        self.path
+            .iter()
+            .map(due)
+            .chain(self.ca_ends_at.map(|it| it.saturating_sub(notice)))
+            .min()
+            .unwrap_or_default()
     }
 
     /// The first time at which no certificate of the path is too young, so that its other flaws show.

@@ -91,6 +91,13 @@ impl Tls {
         self.material.load().chain.expires_at()
     }
 
+    /// From when its operator is told of that, at most `notice` before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn due_at(&self, notice: std::time::Duration) -> u64 {
+        self.material.load().chain.due_at(notice)
+    }
+
     /// Shakes hands with a client.
     ///
     /// # Errors

@@ -175,3 +175,17 @@ fn a_chain_ends_with_the_first_certificate_that_it_needs() {
     }
     assert!(Tls::new(&issued(namesake, &[], &[short, namesake], |_| ())).unwrap().expires_at() > IN_2100);
 }
+
+#[test]
+fn a_certificate_of_a_few_days_is_due_later_than_a_lasting_one() {
+    const DAY: u64 = 24 * 3600;
+    let root = &ca("root", None, 2200);
+    let brief = issued(root, &[], &[root], |it| {
+        (it.not_before, it.not_after) = (date_time_ymd(2099, 12, 27), date_time_ymd(2100, 1, 1));
+    });
+    let lasting = issued(root, &[], &[root], |it| it.not_after = date_time_ymd(2100, 1, 1));
+    for (pem, notice_days) in [(brief, 1), (lasting, 14)] {
+        let due_at = chain::Chain::new(&pem).unwrap().due_at(std::time::Duration::from_secs(14 * DAY));
+        assert_eq!(due_at, IN_2100 - notice_days * DAY);
+    }
+}

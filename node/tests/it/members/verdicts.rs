@@ -66,6 +66,21 @@ async fn it_tells_whom_another_node_turns_away_and_how_its_settings_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_warns_where_one_death_or_one_zone_would_cost_the_quorum() {
+    for (zones, warning) in
+        [("ab", Some("death of either")), ("aab", Some("without a quorum: a")), ("abc", None), ("aaa", None)]
+    {
+        let mut cluster = TestCluster::prepare(zones.len(), for_edits);
+        for (i, zone) in zones.chars().enumerate() {
+            cluster.nodes[i].config.zone = zone.into();
+            cluster.start_node(i).await;
+        }
+        eventually("it is ready", async || cluster.info(0).is_ready()).await;
+        assert_eq!(lists(&cluster, "weak_spot", warning.unwrap_or("")).await, warning.is_some(), "{zones}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_tells_of_a_crash_loop_and_of_lost_data() {
     let mut cluster = TestCluster::start_with(2, for_edits).await;
     eventually("it is a loop", async || {
@@ -82,7 +97,7 @@ async fn it_tells_of_a_crash_loop_and_of_lost_data() {
     for i in 0..2 {
         cluster.start_node(i).await;
     }
-    eventually("keys are lost", async || lists(&cluster, "lost_data", "keys are lost").await).await;
+    eventually("keys are lost", async || lists(&cluster, "lost_data", "keys may be lost").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
