@@ -1,5 +1,5 @@
 use super::{
-    output, redis_conf,
+    memcached_conf, output, redis_conf,
     serve::UNREACHED_GRPC,
     settings::{self, Flags, Layers, SETTINGS, SettingsError, Setup, text_file},
 };
@@ -59,7 +59,7 @@ impl CheckConfig {
         let environment = settings::environment();
         let layers = Layers::read(&self.flags, &environment);
         if let (Err(SettingsError::Syntax { .. }), Some(path)) = (&layers, &self.flags.config) {
-            self.refuse_redis_conf(path)?;
+            self.refuse_foreign_file(path)?;
         }
         let layers = layers?.within_cgroup();
         let setup = Setup::new(&layers, &environment)?;
@@ -73,20 +73,29 @@ impl CheckConfig {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// If the file is a `redis.conf`, shows what becomes of each line, and fails: no node would start with it.
-    fn refuse_redis_conf(&self, path: &Path) -> anyhow::Result<()> {
+    /// If the file is a `redis.conf` or a `memcached.conf`, shows what becomes of each line, and fails: no node would start with it.
+    fn refuse_foreign_file(&self, path: &Path) -> anyhow::Result<()> {
         // A pipe has been read to its end.
         let text = if path.is_file() { text_file::read(path)? } else { String::new() };
-        let Some(lines) = redis_conf::translate(&text) else { return Ok(()) };
-        let defaults = String::from_iter(redis_conf::defaults(&lines).iter().map(|it| format!(". {it}")));
+        let (server, lines, defaults) = match (memcached_conf::translate(&text), redis_conf::translate(&text))
+        {
+            (Some(lines), _) => ("memcached", lines, Vec::new()),
+            (None, Some(lines)) => {
+                let defaults = redis_conf::defaults(&lines);
+                ("Redis", lines, defaults)
+            }
+            (None, None) => return Ok(()),
+        };
+        let (name, defaults) =
+            (server.to_lowercase(), String::from_iter(defaults.iter().map(|it| format!(". {it}"))));
         if self.json {
-            output::json(&serde_json::json!({ "redis_conf": lines }))?;
+            output::json(&serde_json::json!({ format!("{name}_conf"): lines }))?;
         } else {
             let rows = lines.into_iter().map(|it| vec![it.line.to_string(), it.directive, it.shoal]);
-            output::table(&["line", "Redis", "Shoal"], &Vec::from_iter(rows))?;
+            output::table(&["line", server, "Shoal"], &Vec::from_iter(rows))?;
         }
         bail!(
-            "{} is a redis.conf, which Shoal does not read: write the settings above into a shoal.toml{defaults}",
+            "{} is a {name}.conf, which Shoal does not read: write the settings above into a shoal.toml{defaults}",
             path.display()
         )
     }

@@ -1,6 +1,6 @@
 //! `shoal flush`.
 
-use super::{key_commands::Target, output, remote::Remote};
+use super::{key_commands::Target, output, prefix::Literal, remote::Remote};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde::Serialize;
 use shoal_client::{Flushed, Tag};
@@ -15,6 +15,8 @@ pub(crate) struct Flush {
     /// Drop only keys that begin so
     #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
+    #[command(flatten)]
+    literal: Literal,
     #[command(flatten)]
     target: Target,
 }
@@ -31,10 +33,10 @@ struct Report {
 
 impl Flush {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let Flushed { tag, epoch, adopted, members } = Remote::connect(&self.target, None)
-            .await?
-            .flush(self.prefix.unwrap_or_default().as_bytes())
-            .await?;
+        let prefix = self.prefix.unwrap_or_default();
+        self.literal.check(&prefix)?;
+        let Flushed { tag, epoch, adopted, members } =
+            Remote::connect(&self.target, None).await?.flush(prefix.as_bytes()).await?;
         if self.target.json {
             output::json(&Report { flushed: self.yes, tag: Tag::to_bits(tag), epoch, adopted, members })?;
         } else {

@@ -5,6 +5,7 @@ use super::{
     key_commands::Target,
     level::{self, Levels},
     output,
+    prefix::Literal,
     remote::Remote,
     settings,
 };
@@ -42,6 +43,8 @@ struct Set {
     /// Codec of cold strings, in the place of the setting compression
     #[arg(long, group = "levels", value_name = "off|lz4|zstd", value_parser = settings::read::<Codec>)]
     compression: Option<Codec>,
+    #[command(flatten)]
+    literal: Literal,
     #[command(flatten)]
     target: Target,
 }
@@ -87,7 +90,8 @@ pub(super) struct ValueInfo {
 impl NamespaceCommand {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::Set(Set { prefix, levels, compression, target }) => {
+            Action::Set(Set { prefix, levels, compression, literal, target }) => {
+                literal.check(&prefix)?;
                 let (remote, levels) = (Remote::connect(&target, None).await?, levels.chosen());
                 if let Some(codec) = compression {
                     let changed =

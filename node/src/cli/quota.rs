@@ -1,6 +1,8 @@
 //! `shoal quota`.
 
-use super::{config::report, key_commands::Target, output, remote::Remote, settings::ByteSize};
+use super::{
+    config::report, key_commands::Target, output, prefix::Literal, remote::Remote, settings::ByteSize,
+};
 use clap::Subcommand;
 use serde_json::json;
 use shoal_client::{Quota, QuotaUsage};
@@ -18,6 +20,8 @@ pub(crate) enum QuotaCommand {
         /// Requests per second at all nodes together
         #[arg(long, value_name = "N")]
         requests: Option<NonZeroU64>,
+        #[command(flatten)]
+        literal: Literal,
         #[command(flatten)]
         target: Target,
     },
@@ -40,8 +44,8 @@ impl QuotaCommand {
         let (Self::Set { target, .. } | Self::List { target } | Self::Rm { target, .. }) = &self;
         let client = Remote::connect(target, None).await?.into_client();
         match &self {
-            Self::Set { prefix, memory, requests, .. } => {
-                anyhow::ensure!(!prefix.ends_with('*'), "a prefix is no pattern: leave out the star");
+            Self::Set { prefix, memory, requests, literal, .. } => {
+                literal.check(prefix)?;
                 let quota = Quota::new(memory.unwrap_or(0), requests.map_or(0, NonZeroU64::get));
                 report(target, client.set_quota(prefix.as_bytes(), quota).await?)?;
             }

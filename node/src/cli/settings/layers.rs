@@ -114,7 +114,11 @@ impl Layers {
         let mut unknown = Vec::new();
         for (key, value) in values.get_ref() {
             match table::find(key.get_ref()) {
-                Some(setting) => self.set(setting, text_of(setting, value.get_ref()), name.clone()),
+                Some(setting) => {
+                    let text =
+                        text_of(setting, value.get_ref()).map(|text| found_beside(path, setting, text));
+                    self.set(setting, text, name.clone());
+                }
                 None => unknown.push(key.get_ref().to_string()),
             }
         }
@@ -124,6 +128,13 @@ impl Layers {
             Err(SettingsError::Unknown { path: name, names: unknown.join(", ") })
         }
     }
+}
+
+/// A file that the working directory lacks is looked for beside the settings, so that commands find it from anywhere.
+fn found_beside(settings: &Path, setting: &Setting, text: String) -> String {
+    let is_missing = setting.name.ends_with("_file") && !text.is_empty() && !Path::new(&text).exists();
+    let beside = settings.parent().filter(|_| is_missing).map(|directory| directory.join(&text));
+    beside.filter(|it| it.exists()).and_then(|it| it.into_os_string().into_string().ok()).unwrap_or(text)
 }
 
 fn syntax_error(path: &str, text: &str, error: &toml::de::Error) -> SettingsError {

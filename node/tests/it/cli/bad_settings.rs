@@ -197,3 +197,24 @@ async fn a_redis_conf_is_translated_and_fails_the_check() {
         said.stderr
     );
 }
+
+#[tokio::test]
+async fn a_memcached_conf_is_translated_and_fails_the_check() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "-d\nlogfile /var/log/cache.log\n-m 2048\n").unwrap();
+    let said = run(&["check-config", "--config", file.path().to_str().unwrap()], b"").await;
+    assert!(said.text().ends_with("max_memory = \"2GiB\"\n"), "{}", said.text());
+    assert!(said.code == Some(2) && said.stderr.contains("is a memcached.conf"), "{}", said.stderr);
+}
+
+#[tokio::test]
+async fn a_file_is_found_beside_the_settings_that_name_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("shoal.toml");
+    fs::write(&config, "bootstrap = true\npassword_file = \"clients.password\"").unwrap();
+    let check = async || run(&["check-config", "--config", config.to_str().unwrap()], b"").await;
+    assert_eq!(check().await.code, Some(2));
+    fs::write(directory.path().join("clients.password"), "a password of some length").unwrap();
+    let said = check().await;
+    assert!(said.text().contains("for clients default"), "{}", said.stderr);
+}

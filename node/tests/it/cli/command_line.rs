@@ -386,10 +386,28 @@ async fn namespaces_are_set_shown_removed_and_flushed() {
     for (arguments, why) in [
         (&["flush", "--prefix", "", "--yes"][..], "a value is required"),
         (&["namespace", "set", "user:"], "--read"),
+        (&["flush", "--prefix", "user:*", "--yes"], "a prefix is no pattern"),
+        (&["namespace", "set", "user:*", "--read", "one"], "a prefix is no pattern"),
+        (&["quota", "set", "user:*", "--requests", "5"], "a prefix is no pattern"),
         (&["namespace", "set", "user:", "--read", "most"], "unknown consistency level 'most'"),
     ] {
         let said = shoal.run(arguments).await;
         assert!(said.code == Some(2) && said.stderr.contains(why), "{arguments:?}: {}", said.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prefix_that_looks_like_a_pattern_is_taken_as_it_is_written() {
+    let cluster = TestCluster::start(1).await;
+    let shoal = At::node(&cluster, 0);
+    for key in ["a*1", "a?1", "ab1"] {
+        shoal.text(&["set", key, "v"]).await;
+    }
+    shoal.text(&["flush", "--prefix", "a*", "--literal", "--yes"]).await;
+    let said = shoal.run(&["flush", "--prefix", "a?", "--yes"]).await;
+    assert!(said.code == Some(0) && said.stderr.contains("'a?' looks like a pattern"), "{}", said.stderr);
+    for (key, code) in [("a*1", 1), ("a?1", 1), ("ab1", 0)] {
+        assert_eq!(shoal.run(&["get", key]).await.code, Some(code), "{key}");
     }
 }
 
