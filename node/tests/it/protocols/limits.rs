@@ -56,6 +56,7 @@ fn beyond(row: &str, limit: usize) -> Result<Vec<Request>, usize> {
             fill.chain([request("SUNIONSTORE new", sets.clone()), request("DEL", sets.clone())]).collect()
         }
         "Script or library" => vec![request("EVAL", [bytes(limit + 1), b"0".to_vec()])],
+        "Name of a connection or its library" => vec![request("CLIENT SETNAME", [bytes(limit + 1)])],
         "Collection" => return Err(MAX_COLLECTION_BYTES),
         "Arguments of a command" => return Err(RESP_ARGUMENTS),
         "Members" => return Err(MAX_MEMBERS),
