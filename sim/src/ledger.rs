@@ -73,6 +73,9 @@ struct Life {
     is_removed: bool,
 }
 
+/// A write may be on its way to the other owners for so long.
+const TRAVEL_MICROS: u64 = 50_000;
+
 /// A key with its region.
 type Name = (usize, Vec<u8>);
 
@@ -163,7 +166,9 @@ impl Ledger {
             let is_replaced = (loss.last.machine, loss.last.at) == (memory.machine, now);
             match is_same || is_replaced {
                 true => {}
-                false if Some(version) > known => self.certain.push(loss),
+                false if Some(version) > known => {
+                    self.certain.extend(Some(loss).filter(|it| !it.is_on_its_way()))
+                }
                 false => drop(self.losses.insert(name.clone(), loss)),
             }
         }
@@ -209,6 +214,15 @@ impl Life {
     fn new(version: Version, written: SimTime) -> Self {
         let (holders, reached, spread, dropped) = Default::default();
         Self { version, written, holders, reached, spread, dropped, is_removed: version.dead }
+    }
+}
+
+impl Loss {
+    /// Whether a former owner has just coordinated the write. If a newer one overtakes it, no other owner ever stores it.
+    fn is_on_its_way(&self) -> bool {
+        self.earlier.is_empty()
+            && self.last.cause == Cause::Named(CopyFate::Disowned)
+            && self.last.at.0 - self.written.0 < TRAVEL_MICROS
     }
 }
 
@@ -273,6 +287,19 @@ mod tests {
             2,
             "a later write undoes no loss"
         );
+    }
+
+    #[test]
+    fn a_former_owner_loses_no_write_that_is_overtaken_on_its_way() {
+        let losses = |disowned_at, is_overtaken: bool| {
+            let mut ledger = after(&[(2, 4, Stored)]);
+            ledger.note(memory(2, 0), b"key", version(4), Disowned, SimTime(disowned_at));
+            if is_overtaken {
+                ledger.note(memory(0, 0), b"key", version(6), Stored, SimTime(disowned_at + 1));
+            }
+            causes(ledger).len()
+        };
+        assert_eq!([losses(9, true), losses(9, false), losses(2 * TRAVEL_MICROS, true)], [0, 1, 1]);
     }
 
     #[test]
