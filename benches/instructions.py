@@ -6,6 +6,7 @@
 The nodes run under callgrind, so it needs valgrind and libseccomp. Four clients send pipelines to one node. The counts are sums over all
 nodes for each request, less what idle nodes take in the same time. They leave out the kernel, and repeat far better than times.
 Callgrind slows a node some fifty times, so keep the machine idle: late owners cost further messages.
+Under callgrind, a reading of the clock is a system call too.
 Allocations are counted only if the program has its symbols. `callgrind_annotate` reads the profiles.
 """
 
