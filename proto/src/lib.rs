@@ -64,8 +64,10 @@ macro_rules! generated {
 /// Generated messages, clients and servers, one module per `.proto` package.
 #[allow(missing_docs, clippy::all, clippy::allow_attributes, unreachable_pub)]
 pub mod wire {
-    /// The descriptors of all `.proto` files, as a serialized `FileDescriptorSet`: what reflection serves.
-    pub const DESCRIPTORS: &[u8] = include_bytes!("../wire/descriptors.bin");
+    /// The descriptors of all `.proto` files, as a serialized `FileDescriptorSet`. The files have bare names, such as `kv.proto`.
+    pub const DESCRIPTORS: &[u8] = include_bytes!("../wire/bare_descriptors.bin");
+    /// Those descriptors with paths that cannot collide, such as `shoal/kv/v1/kv.proto`.
+    pub const DESCRIPTORS_WITH_PATHS: &[u8] = include_bytes!("../wire/descriptors.bin");
 
     pub mod ring {
         pub mod v1 {

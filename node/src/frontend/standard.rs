@@ -3,7 +3,7 @@
 use crate::admin::ClusterInfo;
 use futures::StreamExt as _;
 use shoal_proto::wire::{
-    DESCRIPTORS, admin::v1::admin_server::SERVICE_NAME as ADMIN,
+    DESCRIPTORS, DESCRIPTORS_WITH_PATHS, admin::v1::admin_server::SERVICE_NAME as ADMIN,
     admin::v1::config_server::SERVICE_NAME as CONFIG, admin::v1::databases_server::SERVICE_NAME as DATABASES,
     admin::v1::members_server::SERVICE_NAME as MEMBERS, admin::v1::recovery_server::SERVICE_NAME as RECOVERY,
     admin::v1::tiers_server::SERVICE_NAME as TIERS, atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
@@ -45,6 +45,8 @@ pub fn mount(
     let reflection = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
+            // A symbol leads to the last file that has it. Bare names are found only by who asks for them.
+            .register_encoded_file_descriptor_set(DESCRIPTORS_WITH_PATHS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(KV)
             .with_service_name(ATOMIC)
