@@ -29,6 +29,13 @@
             <artifactId>grpc-stub</artifactId>
             <version>${grpc.version}</version>
         </dependency>
+        <!-- Without it, healthCheckConfig does nothing. -->
+        <dependency>
+            <groupId>io.grpc</groupId>
+            <artifactId>grpc-services</artifactId>
+            <version>${grpc.version}</version>
+            <scope>runtime</scope>
+        </dependency>
     </dependencies>
     <build>
         <defaultGoal>compile dependency:copy-dependencies</defaultGoal>
@@ -39,8 +46,8 @@
                 <version>3.10.3</version>
                 <configuration>
                     <protocVersion>${protobuf.version}</protocVersion>
-                    <sourceDirectories>${project.basedir}/../../../proto/proto</sourceDirectories>
-                    <includes>kv.proto</includes>
+                    <sourceDirectories>${project.basedir}/../../../proto/schema</sourceDirectories>
+                    <includes>shoal/kv/v1/kv.proto</includes>
                     <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
                     <binaryMavenPlugins>
                         <binaryMavenPlugin>

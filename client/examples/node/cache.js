@@ -1,4 +1,4 @@
-// A client of Shoal over gRPC, made from `proto/proto/kv.proto` when it runs. As a program it shows itself at work.
+// A client of Shoal over gRPC, made from `shoal/kv/v1/kv.proto` when it runs. As a program it shows itself at work.
 'use strict';
 
 const fs = require('node:fs');
@@ -7,14 +7,27 @@ const { promisify } = require('node:util');
 const grpc = require('@grpc/grpc-js');
 const loader = require('@grpc/proto-loader');
 
-const PROTO = path.join(__dirname, '../../../proto/proto/kv.proto');
-const definition = loader.loadSync(PROTO, { longs: String, enums: String, defaults: true, oneofs: true });
+const includeDirs = [path.join(__dirname, '../../../proto/schema')];
+const definition = loader.loadSync('shoal/kv/v1/kv.proto', { includeDirs, longs: String, enums: String, defaults: true, oneofs: true });
 const { Kv } = grpc.loadPackageDefinition(definition).shoal.kv.v1;
 
 // Every node serves every key. Reads that meet a dying node are sent to another; a write that may have happened is not
 // written again behind its caller's back.
 const SERVICE_CONFIG = {
-  loadBalancingConfig: [{ round_robin: {} }],
+  loadBalancingConfig: [
+    {
+      // grpc-js has no health checks. So a node that is cut off from the others is known by its failed calls.
+      outlier_detection: {
+        interval: { seconds: 1, nanos: 0 },
+        base_ejection_time: { seconds: 10, nanos: 0 },
+        max_ejection_time: { seconds: 60, nanos: 0 },
+        // Calls may also fail on healthy nodes, so most nodes must stay.
+        max_ejection_percent: 33,
+        failure_percentage_ejection: { threshold: 50, minimum_hosts: 2, request_volume: 1 },
+        child_policy: [{ round_robin: {} }],
+      },
+    },
+  ],
   methodConfig: [
     {
       name: ['Get', 'BatchGet'].map((method) => ({ service: 'shoal.kv.v1.Kv', method })),
@@ -42,6 +55,10 @@ class Cache {
     const { createInsecure, createSsl } = grpc.credentials;
     this.stub = new Kv(`ipv4:${nodes.join(',')}`, ca ? createSsl(fs.readFileSync(ca)) : createInsecure(), {
       'grpc.service_config': JSON.stringify(SERVICE_CONFIG),
+      // Pings find a node that is frozen or out of reach, also between calls.
+      'grpc.keepalive_time_ms': 2000,
+      'grpc.keepalive_timeout_ms': 2000,
+      'grpc.keepalive_permit_without_calls': 1,
       'grpc.max_reconnect_backoff_ms': 1000,
       // What a node sends at most: values up to 8 MiB, many keys up to 10. Without it 4 MiB are taken.
       'grpc.max_receive_message_length': 12 * 1024 * 1024,

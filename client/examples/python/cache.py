@@ -1,4 +1,4 @@
-"""A client of Shoal over gRPC, made from `proto/proto/kv.proto` when it runs. As a program it shows itself at work."""
+"""A client of Shoal over gRPC, made from `shoal/kv/v1/kv.proto` when it runs. As a program it shows itself at work."""
 
 import itertools
 import json
@@ -9,8 +9,9 @@ import grpc
 from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 
-sys.path.append(str(Path(__file__).parents[3] / "proto/proto"))
-kv, services = grpc.protos_and_services("kv.proto")
+# The stubs become the package `shoal.kv.v1`, so no module of the program may be called `shoal`.
+sys.path.append(str(Path(__file__).parents[3] / "proto/schema"))
+kv, services = grpc.protos_and_services("shoal/kv/v1/kv.proto")
 
 ONE, QUORUM, ALL = kv.CONSISTENCY_ONE, kv.CONSISTENCY_QUORUM, kv.CONSISTENCY_ALL
 
@@ -42,8 +43,15 @@ class Cache:
         A cluster that asks for them is shown `token`, or its password; one that speaks TLS must have a certificate for
         `name`, signed by the CA in the file `ca`.
         """
+        # A node that is cut off from the others gets no calls. It still serves ONE.
+        health = {"healthCheckConfig": {"serviceName": "" if level == ONE else "quorum"}}
         options = [
-            ("grpc.service_config", json.dumps(SERVICE_CONFIG)),
+            ("grpc.service_config", json.dumps(SERVICE_CONFIG | health)),
+            # Pings find a node that is frozen or out of reach, also between calls.
+            ("grpc.keepalive_time_ms", 2000),
+            ("grpc.keepalive_timeout_ms", 2000),
+            ("grpc.http2.ping_timeout_ms", 2000),
+            ("grpc.http2.max_pings_without_data", 0),
             ("grpc.max_reconnect_backoff_ms", 1000),
             # What a node sends at most: values up to 8 MiB, many keys up to 10. Without it 4 MiB are taken.
             ("grpc.max_receive_message_length", 12 * 1024 * 1024),
