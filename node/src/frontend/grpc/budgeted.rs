@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use parking_lot::Mutex;
+use shoal_proto::{ERROR_DOMAIN, wire::kv::v1::failure::Kind};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     net::SocketAddr,
@@ -21,12 +22,13 @@ use std::{
 };
 use tokio::sync::Notify;
 use tonic::{
-    Status,
+    Code, Status,
     body::Body,
     codegen::{Body as _, Service},
     server::NamedService,
     transport::server::TcpConnectInfo,
 };
+use tonic_types::{ErrorInfo, StatusExt as _};
 
 /// A connection, by the address of its client.
 type Client = Option<SocketAddr>;
@@ -87,9 +89,25 @@ where
             let response = answer.await?;
             // The decoded request has lived until now.
             drop(kept);
+            if let Some(refusal) = Status::from_header_map(response.headers()).and_then(with_details) {
+                return Ok(refusal.into_http());
+            }
             Ok(response.map(|body| budget.count_reply(client, body)))
         })
     }
+}
+
+/// Gives the library's refusal of a large or malformed message the code and the details that `kv.proto` promises. `None` for any other
+/// status.
+fn with_details(status: Status) -> Option<Status> {
+    let (code, kind) = match status.code() {
+        _ if !status.details().is_empty() => return None,
+        Code::OutOfRange | Code::ResourceExhausted => (Code::ResourceExhausted, Kind::TooLarge),
+        code if status.message().starts_with("failed to decode") => (code, Kind::Invalid),
+        _ => return None,
+    };
+    let info = ErrorInfo::new(kind.as_str_name(), ERROR_DOMAIN, [("maybe".into(), "false".into())]);
+    Some(Status::with_error_details_vec(code, status.message(), [info.into()]))
 }
 
 impl GrpcFrontend {
@@ -196,6 +214,6 @@ mod tests {
         let mut service = Budgeted(Echo, Budget::new(buffers));
         service.call(request(1, SMALL_BODY_BYTES)).await.unwrap();
         let refusal = service.call(request(1, SMALL_BODY_BYTES + 1)).await.unwrap_err();
-        assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
+        assert_eq!(refusal.code(), Code::ResourceExhausted);
     }
 }

@@ -233,6 +233,7 @@ async fn reflection_tells_the_services_of_clients_and_their_messages() {
     let requests = tokio_stream::iter([
         ask(MessageRequest::ListServices(String::new())),
         ask(MessageRequest::FileContainingSymbol("shoal.kv.v1.Kv".into())),
+        ask(MessageRequest::FileByFilename("kv.proto".into())),
     ]);
     let mut answers = reflection.server_reflection_info(requests).await.unwrap().into_inner();
     let Some(MessageResponse::ListServicesResponse(list)) =
@@ -246,10 +247,14 @@ async fn reflection_tells_the_services_of_clients_and_their_messages() {
         assert!(names.contains(name), "{name} is not in {names:?}");
     }
     assert!(!names.contains("shoal.replica.v1.Replica"), "{names:?}");
-    let Some(MessageResponse::FileDescriptorResponse(files)) =
-        answers.next().await.unwrap().unwrap().message_response
-    else {
-        panic!("no descriptor of the service")
-    };
-    assert!(!files.file_descriptor_proto.is_empty());
+    for path in ["shoal/kv/v1/kv.proto", "kv.proto"] {
+        let Some(MessageResponse::FileDescriptorResponse(files)) =
+            answers.next().await.unwrap().unwrap().message_response
+        else {
+            panic!("no descriptor of {path}")
+        };
+        let file: prost_types::FileDescriptorProto =
+            prost::Message::decode(&*files.file_descriptor_proto[0]).unwrap();
+        assert_eq!(file.name(), path);
+    }
 }

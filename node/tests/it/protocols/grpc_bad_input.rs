@@ -80,7 +80,7 @@ const BATCH_GET: &str = "/shoal.kv.v1.Kv/BatchGet";
 struct Case(&'static str, Bytes, Code, &'static str, &'static str);
 
 fn cases() -> Vec<Case> {
-    use Code::{Internal, InvalidArgument, OutOfRange, ResourceExhausted, Unimplemented};
+    use Code::{Internal, InvalidArgument, ResourceExhausted, Unimplemented};
     let get = |request: kv::GetRequest| Bytes::from(request.encode_to_vec());
     let set = |request: kv::SetRequest| Bytes::from(request.encode_to_vec());
     let key = |len| Bytes::from(vec![b'k'; len]);
@@ -94,7 +94,7 @@ fn cases() -> Vec<Case> {
         Case("/shoal.kv.v1.Kv/Nothing", Bytes::new(), Unimplemented, "", ""),
         Case("/nowhere.Service/Get", Bytes::new(), Unimplemented, "", ""),
         // Too much of it.
-        Case(SET, key(12 * 1024 * 1024 + 1), OutOfRange, "decoded message length too large", ""),
+        Case(SET, key(12 * 1024 * 1024 + 1), ResourceExhausted, "decoded message length too large", ""),
         Case(
             BATCH_GET,
             [0x0a, 0].repeat(16_385).into(),
@@ -159,6 +159,7 @@ async fn messages_that_make_no_sense_are_told_why_and_change_nothing() {
         let status = refused(&channel, method, message, None).await;
         assert_eq!(status.code(), code, "{method} {why}: {status:?}");
         assert!(status.message().contains(why), "{method}: {status:?} does not say {why:?}");
+        assert_eq!(status.get_details_error_info().is_some(), code != Code::Unimplemented, "{status:?}");
         let wrong = status.get_details_bad_request().map(|request| request.field_violations[0].field.clone());
         assert_eq!(wrong.unwrap_or_default(), field, "{status:?}");
         let get = kv::GetRequest { key: "k".into(), ..Default::default() };

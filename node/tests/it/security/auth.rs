@@ -203,7 +203,7 @@ async fn grpc_asks_for_a_token_before_it_reads_a_message() {
     // A message that cannot be taken is not even looked at.
     let too_large = kv::SetRequest { value: vec![0; 2 * MAX_VALUE_BYTES].into(), ..set() };
     assert_eq!(kv.set(too_large.clone()).await.unwrap_err().code(), Code::Unauthenticated);
-    assert_eq!(kv.set(by(APP, too_large)).await.unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(kv.set(by(APP, too_large)).await.unwrap_err().code(), Code::ResourceExhausted);
     let mut health = HealthClient::new(channel);
     assert!(health.check(HealthCheckRequest::default()).await.is_ok());
     assert!(refused(&cluster, "grpc", "missing") >= 11);
