@@ -1,6 +1,9 @@
 //! Pure: says for each option of a `memcached.conf` what Shoal has in its place. It repeats only values that it understands.
 
-use super::{redis_conf::Line, settings::ByteSize};
+use super::{
+    foreign_conf::{Line, UNKNOWN, numbered, setting},
+    settings::ByteSize,
+};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The letter and the long name of each option that is known.
@@ -25,13 +28,10 @@ const NAMES: &[(&str, &str)] = &[
     ("-u", "--user"),
     ("-v", "--verbose"),
 ];
-const UNKNOWN: &str = "not known; Shoal has no such setting";
 
 /// `None` unless most lines are options, as in the file of Debian's package.
 pub(super) fn translate(text: &str) -> Option<Vec<Line>> {
-    let lines = (1..).zip(text.lines().flat_map(|line| line.trim_end().split('\r')).map(str::trim));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let options = Vec::from_iter(lines.map(|(number, line)| (number, option(line))));
+    let options = Vec::from_iter(numbered(text).map(|(number, line)| (number, option(line))));
     let last = |wanted| options.iter().rfind(|(_, (name, _))| *name == wanted).map(|(_, (_, value))| *value);
     let listen = address(last("-l").unwrap_or("0.0.0.0"), last("-p").unwrap_or("11211"));
     let known = options.iter().filter(|(_, (name, _))| name.starts_with('-')).count();
@@ -59,10 +59,6 @@ fn option(line: &str) -> (&str, &str) {
 
 fn counterpart(name: &str, value: &str, listen: Option<SocketAddr>) -> String {
     let number = value.parse::<u32>().ok();
-    let setting = |name: &str, text: Option<String>| match text {
-        Some(text) => format!("{name} = {text:?}"),
-        None => format!("set {name}; Shoal cannot take this value"),
-    };
     let advice = match name {
         "-l" | "-p" => return setting("memcached", listen.map(|it| it.to_string())),
         "-m" => return setting("max_memory", number.map(|it| ByteSize(u64::from(it) << 20).to_string())),

@@ -11,6 +11,7 @@ mod dev;
 mod diagnosis;
 mod explain;
 mod flush;
+mod foreign_conf;
 mod health;
 mod heap;
 mod help;

@@ -1,7 +1,9 @@
 //! Pure: says for each line of a `redis.conf` what Shoal has in its place. It repeats only values that it understands, so no password.
 
-use super::settings::ByteSize;
-use serde::Serialize;
+use super::{
+    foreign_conf::{self, Line, UNKNOWN, numbered},
+    settings::ByteSize,
+};
 use shoal_node::store::MemoryPolicy;
 use shoal_proto::types::EventClasses;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -50,24 +52,10 @@ const ADVICE: &[(&str, &str)] = &[
         "none needed",
     ),
 ];
-const UNKNOWN: &str = "not known; Shoal has no such setting";
-const BAD_VALUE: &str = "Shoal cannot take this value";
-
-/// One line that is neither empty nor a comment.
-#[derive(Debug, Serialize)]
-pub(super) struct Line {
-    pub(super) line: usize,
-    /// Empty if the line begins with none.
-    pub(super) directive: String,
-    /// A line of `shoal.toml`, or advice.
-    pub(super) shoal: String,
-}
 
 /// `None` unless the text looks more like a `redis.conf` than like a `shoal.toml` with a mistake.
 pub(super) fn translate(text: &str) -> Option<Vec<Line>> {
-    let lines = (1..).zip(text.lines().flat_map(|line| line.trim_end().split('\r')).map(str::trim));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let lines = Vec::from_iter(lines.map(|(number, line)| {
+    let lines = Vec::from_iter(numbered(text).map(|(number, line)| {
         let (name, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         (number, name.to_ascii_lowercase(), value.trim().trim_matches(['"', '\'']))
     }));
@@ -131,7 +119,7 @@ fn counterpart(name: &str, value: &str, resp: Option<SocketAddr>) -> Option<Stri
         ("tls-ca-cert-file", _) => ("tls_ca_file", Some(value.into())),
         _ => return advice(name).map(str::to_owned),
     };
-    Some(text.map_or_else(|| format!("set {setting}; {BAD_VALUE}"), |text| format!("{setting} = {text:?}")))
+    Some(foreign_conf::setting(setting, text))
 }
 
 fn advice(name: &str) -> Option<&'static str> {
@@ -173,6 +161,7 @@ fn log_level(level: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
     use crate::cli::settings::{Flags, Layers};
+    use foreign_conf::BAD_VALUE;
 
     #[test]
     fn values_become_settings_that_a_node_takes() {
