@@ -229,9 +229,9 @@ impl LocalReplica {
         // A read under the wrong vnode only misses. A write would stay where nobody finds it.
         let (key, change) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
         if let (Action::Fill { .. }, Change::Entry(entry)) = (op.action, &change)
-            && self.evicts_late_fill((op.vnode, &key), entry, now)
+            && let Some(answer) = self.evict_fill_in_doubt(view, (op.vnode, &key), entry, now)
         {
-            answers.push(Answer::Written(WriteAnswer::default()), []);
+            answers.push(Answer::Written(answer.ok()?), []);
             return Some(());
         }
         let is_above_one =

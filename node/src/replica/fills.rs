@@ -1,8 +1,8 @@
 //! A *fill* is the write with which a client stores a value after its miss. In a full cache these are most writes, and the other owners
 //! keep them only as extra copies. So a home that [serves its keys alone](super::misses) lets them wait for a later message.
 //!
-//! Readers lose nothing by that, because an owner that lacks a key asks its home. If the home is absent meanwhile, a listing or an edit may
-//! take the key for missing. The fill is then in doubt (`doubts/`), and counts as evicted on arrival.
+//! An owner that lacks the key asks its home meanwhile, and one that has an older value returns that. If the home is absent,
+//! a listing or an edit may take the key for missing. The fill is then in doubt (`doubts/`), and is evicted on arrival.
 //!
 //! **Rejected:** the same for every value that is new to its home. Without a miss it may be an update, and other owners may hold the old
 //! value that the home has evicted.
@@ -12,9 +12,12 @@
 use super::LocalReplica;
 use crate::mutant;
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Vnode};
+use shoal_proto::types::{Cause, Entry, Key, Refusal, UnixMillis, Vnode, WriteAnswer};
 use std::{
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -80,24 +83,23 @@ impl LocalReplica {
             && (is_extra_copy() || mutant::active("delay_spared_fill"))
     }
 
-    /// Keeps only the eviction record of a fill that is in doubt. Returns whether it is.
+    /// Keeps only the eviction record of a fill that is in doubt. `None` if it is not.
     #[inline]
-    pub(super) fn evicts_late_fill(
+    pub(super) fn evict_fill_in_doubt(
         &self,
+        view: &Arc<ClusterView>,
         (vnode, key): (Vnode, &Key),
         entry: &Entry,
         now: UnixMillis,
-    ) -> bool {
+    ) -> Option<Result<WriteAnswer, Refusal>> {
         let version = entry.rank();
-        let is_late =
-            self.doubts_value(|_| true, (vnode, key), &version) && !mutant::active("store_late_fill");
-        if is_late {
-            sometimes("late fill evicted");
-            self.clock.observe(version.stamp());
-            self.vnodes.losses.note_refused(now);
-            self.store.copy_eviction_record(vnode, self.store.hash(key), version, Cause::Round, now);
+        if !self.doubts_value(|_| true, (vnode, key), &version) || mutant::active("store_late_fill") {
+            return None;
         }
-        is_late
+        sometimes("late fill evicted");
+        self.clock.observe(version.stamp());
+        self.vnodes.losses.note_refused(now);
+        Some(self.evict_on_arrival(view, (vnode, key), &version, Cause::Round, now))
     }
 }
 

@@ -422,10 +422,22 @@ impl LocalReplica {
             && entry.rank().ballot().is_none()
             && self.doubts_value(|_| true, (vnode, key), &entry.rank())
         {
-            self.store.copy_eviction_record(vnode, self.hash(&view, key), entry.rank(), cause, self.now());
-            return self.after_put(&view, vnode, key, &entry.rank()).map(|()| WriteAnswer::default());
+            return self.evict_on_arrival(&view, (vnode, key), &entry.rank(), cause, self.now());
         }
         self.write(&view, vnode, key, entry, cause, self.now())
+    }
+
+    /// Takes a write of `version`, and keeps only its eviction record.
+    pub(super) fn evict_on_arrival(
+        &self,
+        view: &Arc<ClusterView>,
+        (vnode, key): (Vnode, &Key),
+        version: &Version,
+        cause: Cause,
+        now: UnixMillis,
+    ) -> Result<WriteAnswer, Refusal> {
+        self.store.copy_eviction_record(vnode, self.hash(view, key), *version, cause, now);
+        self.after_put(view, vnode, key, version).map(|()| WriteAnswer::default())
     }
 
     /// Takes a hint that holds no undecided edit. A quorum has the receipts of a decided one, so this owner's horizon stays.

@@ -133,7 +133,7 @@ impl Action<'_> {
         )
     }
 
-    /// The same write as a fill, if it can be one.
+    /// This write as a fill, if it can be one.
     #[must_use]
     #[inline]
     pub fn to_fill(self) -> Option<Self> {

@@ -23,7 +23,7 @@ pub(super) struct Window {
     pub(super) under_way: usize,
     /// What has lately finished per target time, as of `aged_at`.
     finished: f64,
-    /// The same for the number of scripts and other commands that may be slow.
+    /// How many of those were scripts or other commands that may be slow.
     finished_slow: f64,
     aged_at: Duration,
     floor: usize,

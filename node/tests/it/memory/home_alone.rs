@@ -4,7 +4,10 @@ use super::{
     nothing_returns::{KEYS, NEVER, OFTEN, check_each, each, prepare, start, wait_settled},
     sole_copies::{evict_all, held},
 };
-use crate::support::cluster::{TestCluster, eventually, owners};
+use crate::support::{
+    cluster::{TestCluster, eventually, owners},
+    raw::Raw,
+};
 use std::time::Duration;
 
 const HOME: usize = 2;
@@ -83,16 +86,20 @@ async fn an_orderly_stop_waits_for_the_writes_that_have_gathered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fills_share_their_messages_and_reach_all_owners() {
     let (cluster, tag) = after_eviction(OFTEN).await;
-    let mut turn = 0;
+    // Few, so that a turn fits between the pauses of a busy machine.
+    const FILLS: u64 = 20;
+    let (mut client, mut turn) = (Raw::connect(cluster.resp(HOME)).await, 0);
     eventually("fills share messages", async || {
         turn += 1;
         miss_until_final(&cluster, &tag).await;
-        let (before, prefix) = (cluster.metric(HOME, MESSAGES), format!("{tag}fill{turn}:"));
-        for key in 0..COUNTED {
-            each(&cluster, (HOME, "ONE"), 1, &format!("GET {prefix}{key}:#")).await;
-            check_each(&cluster, (HOME, "ONE"), 1, &format!("SET {prefix}{key}:# v"), "OK").await;
+        let before = cluster.metric(HOME, MESSAGES);
+        for key in (0..FILLS).map(|number| format!("{tag}fill{turn}:{number}")) {
+            assert_eq!(client.ask(&[b"CL", b"ONE", b"GET", key.as_bytes()]).await, "$-1");
+            assert_eq!(client.ask(&[b"CL", b"ONE", b"SET", key.as_bytes(), b"v"]).await, "+OK");
+            // Any writes that come closer together share messages.
+            tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        ((cluster.metric(HOME, MESSAGES) - before) as usize) < COUNTED
+        cluster.metric(HOME, MESSAGES) - before < FILLS
     })
     .await;
     let has_some = |node| held(&cluster, node, &format!("{tag}fill{turn}:")) > 0;
