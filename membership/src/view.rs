@@ -40,6 +40,7 @@ pub struct ClusterView {
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     wishes: BTreeMap<NodeId, Wish>,
+    cluster_ports: BTreeMap<NodeId, u16>,
     lease_end: Option<Deadline>,
 }
 
@@ -115,6 +116,13 @@ impl ClusterView {
     #[must_use]
     pub fn wishes(&self) -> &BTreeMap<NodeId, Wish> {
         &self.wishes
+    }
+
+    /// The RESP ports for cluster clients, of the nodes that have one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cluster_ports(&self) -> &BTreeMap<NodeId, u16> {
+        &self.cluster_ports
     }
 
     /// Whether this node has reached too few members for so long that they may have cut it off. It reads the clock, because
@@ -325,6 +333,7 @@ struct Facts {
     /// It is to own some that it does not own yet.
     awaits_seat: bool,
     wishes: BTreeMap<NodeId, Wish>,
+    cluster_ports: BTreeMap<NodeId, u16>,
     lease_end: Option<Deadline>,
 }
 
@@ -343,6 +352,7 @@ impl Cluster {
             rebuilt: false,
             awaits_seat: false,
             wishes: BTreeMap::new(),
+            cluster_ports: BTreeMap::new(),
             lease_end: None,
         };
         let view = Arc::new(facts.view());
@@ -570,6 +580,22 @@ impl Cluster {
         });
     }
 
+    /// Has this node gossip its RESP port for cluster clients.
+    #[doc(hidden)]
+    pub fn offer_cluster_port(&self, port: u16) {
+        self.change(|facts| facts.cluster_ports.insert(facts.me.node_id.clone(), port) != Some(port));
+    }
+
+    /// Replaces the cluster ports of the other nodes.
+    pub(crate) fn observe_cluster_ports(&self, mut ports: BTreeMap<NodeId, u16>) {
+        self.change(|facts| {
+            let me = &facts.me.node_id;
+            ports.extend(facts.cluster_ports.get(me).map(|port| (me.clone(), *port)));
+            std::mem::swap(&mut facts.cluster_ports, &mut ports);
+            facts.cluster_ports != ports
+        });
+    }
+
     /// Sets when this node begins to count as [isolated](ClusterView::is_isolated); `None` if it needs no lease.
     #[doc(hidden)]
     pub fn hold_lease(&self, end: Option<Deadline>) {
@@ -664,6 +690,7 @@ impl Facts {
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),
             wishes: self.wishes.clone(),
+            cluster_ports: self.cluster_ports.clone(),
             lease_end: self.lease_end.clone(),
         }
     }

@@ -164,6 +164,11 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn key_slot(&self, key: &[u8]) -> u16;
     /// Slot ranges with their owners; empty before there is a ring.
     fn slot_ranges(&self) -> Vec<SlotRange>;
+    /// The ports that only clients in cluster mode use, of the nodes that have one.
+    #[doc(hidden)]
+    fn cluster_ports(&self) -> BTreeMap<NodeId, u16> {
+        BTreeMap::new()
+    }
     /// This node's counters.
     fn stats(&self) -> NodeStats;
     /// How many values of each keyspace this node holds, by its index. By default all are in the first.

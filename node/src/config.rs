@@ -89,6 +89,8 @@ pub struct FailoverConfig {
     pub sentinel_names: Vec<String>,
     /// A second RESP port, where the node calls itself one Redis server.
     pub standalone: Option<Endpoint>,
+    /// A port on the host of RESP that only clients in cluster mode use. It may be the RESP port itself.
+    pub cluster_port: Option<u16>,
     /// A node that is cut off is not ready, and closes all RESP connections instead of only those that Sentinel has sent.
     pub close_when_cut_off: bool,
     /// Clients may ask for `MOVING` and `SMIGRATED`.
@@ -101,6 +103,7 @@ impl Default for FailoverConfig {
             sentinel: None,
             sentinel_names: vec!["mymaster".into()],
             standalone: None,
+            cluster_port: None,
             close_when_cut_off: false,
             maint_notifications: true,
         }

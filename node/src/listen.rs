@@ -70,8 +70,9 @@ use unproven::Unproven;
 
 /// What a node listens on, bound before it starts.
 pub struct Sockets {
-    resp: TcpListener,
-    standalone: Option<TcpListener>,
+    /// The RESP port, then further ones.
+    resp: Vec<(TcpListener, Mode)>,
+    resp_address: SocketAddr,
     sentinel: Option<TcpListener>,
     #[cfg(not(madsim))]
     http: TcpListener,
@@ -165,8 +166,8 @@ impl Sockets {
     /// Names the frontend that could not be bound.
     pub async fn bind(addresses: &ListenAddresses) -> Result<Self, BindError> {
         Ok(Self {
-            resp: bind("RESP", addresses.resp).await?,
-            standalone: None,
+            resp: vec![(bind("RESP", addresses.resp).await?, Mode::Cluster)],
+            resp_address: addresses.resp,
             sentinel: None,
             #[cfg(not(madsim))]
             http: bind("HTTP", addresses.http).await?,
@@ -185,7 +186,15 @@ impl Sockets {
             self.sentinel = Some(bind("Sentinel", endpoint.listen).await?);
         }
         if let Some(endpoint) = &failover.standalone {
-            self.standalone = Some(bind("standalone RESP", endpoint.listen).await?);
+            self.resp.push((bind("standalone RESP", endpoint.listen).await?, Mode::Standalone));
+        }
+        match failover.cluster_port {
+            Some(port) if port == self.resp_address.port() => self.resp[0].1 = Mode::ClusterOnly,
+            Some(port) => {
+                let address = SocketAddr::new(self.resp_address.ip(), port);
+                self.resp.push((bind("cluster clients", address).await?, Mode::ClusterOnly));
+            }
+            None => {}
         }
         Ok(self)
     }
@@ -234,8 +243,7 @@ impl Sockets {
         let adopter = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
         #[cfg(madsim)]
         let adopter = |_: &Core| Direct::default();
-        let standalone = self.standalone.map(|listener| (listener, Mode::Standalone));
-        for (listener, mode) in [(self.resp, Mode::Cluster)].into_iter().chain(standalone) {
+        for (listener, mode) in self.resp {
             opening.open(SecuredFrontend::Resp, listener, adopter, |incoming| {
                 let resp = resp.clone();
                 serve_each(

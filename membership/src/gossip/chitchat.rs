@@ -55,6 +55,7 @@ struct Description {
     /// The last start that described itself in full.
     node: Option<(Start, NodeInfo)>,
     wish: Option<Wish>,
+    cluster_port: Option<u16>,
 }
 
 /// What chitchat knows at one moment.
@@ -67,6 +68,7 @@ pub(super) struct Observation {
     /// Whom they find slow.
     pub(super) complaints: BTreeMap<NodeId, Complaints>,
     pub(super) wishes: BTreeMap<NodeId, Wish>,
+    pub(super) cluster_ports: BTreeMap<NodeId, u16>,
 }
 
 /// Who starts to gossip.
@@ -200,6 +202,7 @@ impl Descriptions {
             let Some((described, node)) = &description.node else { continue };
             let node = NodeInfo { live: is_live && *described == start, ..node.clone() };
             seen.wishes.extend(description.wish.clone().map(|wish| (node.node_id.clone(), wish)));
+            seen.cluster_ports.extend(description.cluster_port.map(|port| (node.node_id.clone(), port)));
             if let Some(state) = state.filter(|_| node.live) {
                 let complaints = state.get(schema::SLOW).map(schema::parse_slow);
                 seen.complaints.extend(complaints.map(|it| (node.node_id.clone(), it)));
@@ -221,6 +224,7 @@ impl Description {
         if let Some(node) = read(state.chitchat_id(), state) {
             self.node = Some((start, node));
             self.wish = state.get(schema::WISH).and_then(schema::parse_wish);
+            self.cluster_port = state.get(schema::CLUSTER_PORT).and_then(|port| port.parse().ok());
         }
     }
 }

@@ -56,6 +56,7 @@ struct Published {
     generation: Option<u64>,
     complaints: Complaints,
     wish: Option<Wish>,
+    has_cluster_port: bool,
 }
 
 impl Driver {
@@ -184,6 +185,7 @@ impl Driver {
         let Launcher { cluster, filter, .. } = &self.launcher;
         let Some(observation) = agent.observe(filter, &mut self.descriptions).await else { return };
         cluster.observe_wishes(observation.wishes);
+        cluster.observe_cluster_ports(observation.cluster_ports);
         cluster.observe_nodes(observation.nodes);
         cluster.observe_complaints(observation.complaints);
         cluster.key_rates().observe(observation.key_rates);
@@ -291,6 +293,10 @@ impl Published {
         if self.wish.as_ref() != view.wishes().get(view.me()) {
             self.wish = view.wishes().get(view.me()).cloned();
             news.push(schema::wish(self.wish.as_ref()));
+        }
+        if let Some(port) = view.cluster_ports().get(view.me()).filter(|_| !self.has_cluster_port) {
+            self.has_cluster_port = true;
+            news.push((schema::CLUSTER_PORT, port.to_string()));
         }
         let Some(me) = view.nodes().get(view.me()) else { return news };
         if self.ready.replace(me.ready) != Some(me.ready) {

@@ -12,6 +12,7 @@
 //! | `hot` | `hash:reads:saved:keep_ms` of its most read keys, hexadecimal, with commas; absent until it has any |
 //! | `slow` | hashes of the ids of the nodes that it finds slow, hexadecimal, with commas; absent until there are any |
 //! | `wish` | `join:` and the id of a member to replace, if any; `leave`; `restart:` and seconds; or empty |
+//! | `cluster_port` | its RESP port for cluster clients, on the host of `resp`, decimal; absent without one |
 //!
 //! The node's id and gossip address are part of its identity in gossip and have no keys; nor has the number of its start.
 
@@ -151,6 +152,9 @@ pub(super) fn parse_wish(value: &str) -> Option<Wish> {
         _ => (value == "leave").then_some(Wish::Leave),
     }
 }
+
+/// The key of a node's RESP port for cluster clients.
+pub(super) const CLUSTER_PORT: &str = "cluster_port";
 
 /// Who the keys and values belong to.
 #[derive(Debug)]

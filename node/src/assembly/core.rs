@@ -98,6 +98,9 @@ impl Core {
             .on_cores(cores.clone()),
         );
         let replicas = Replicas { local: local.clone(), peers: peers.clone() };
+        if let Some(port) = options.failover.cluster_port {
+            cluster.offer_cluster_port(port);
+        }
         let failover = Arc::new(Failover::new(options.failover.clone(), cluster.clone(), peers.clone()));
         let editor =
             RingEditor::new(local.ring.clone(), cluster.clone(), peers.clone(), env.rng("ring edits"));

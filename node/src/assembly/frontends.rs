@@ -54,7 +54,7 @@ pub(super) fn services(
         grpc: grpc_connections.clone(),
         memcached: memcached_connections.clone(),
         gossip: gossip.counters(),
-        quotas: auth.quotas.clone(),
+        auth: auth.clone(),
         tls: config.tls.clone(),
         workers: core.workers.clone(),
         live: live.clone(),
@@ -64,6 +64,7 @@ pub(super) fn services(
             ("settle_step", humantime::format_duration(config.settle_step).to_string()),
             ("dead_node_grace", humantime::format_duration(config.dead_node_grace).to_string()),
             ("on_loss", format!("{:?}", config.on_loss).to_lowercase()),
+            ("cluster_port", core.failover.config.cluster_port.map_or("none", |_| "a port").into()),
         ],
     }));
     let reporter: Weak<dyn Reporter> = Arc::<NodeFacts>::downgrade(&info);

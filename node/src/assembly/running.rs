@@ -191,6 +191,20 @@ impl RunningNode {
         }
     }
 
+    /// What stopping now would risk, beside the members that are about to stop. After `None` they count this node among those, so it
+    /// has to stop.
+    #[doc(hidden)]
+    pub async fn claim_stop(&self) -> Option<crate::admin::StopRisk> {
+        if let Some(risk) = self.info.stop_risk() {
+            return Some(risk);
+        }
+        let risk = |others: &_| {
+            let view = self.core.cluster.view();
+            crate::info::stop_risk_beside(&view, |member| member.node_id == *view.me(), others)
+        };
+        self.core.failover.claim_stop(risk).await
+    }
+
     /// Asks the members to keep this node's place while it writes and reads a large snapshot.
     async fn announce_restart(&self) {
         let bytes = self.snapshot.as_ref().map_or(0, |_| self.core.replicas.local.store.stats().bytes);

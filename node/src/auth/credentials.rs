@@ -76,6 +76,11 @@ impl Credentials {
         self.0.iter()
     }
 
+    /// Nodes with the same secrets have the same one.
+    pub(crate) fn fingerprint(&self) -> u16 {
+        self.0.iter().fold(0, |all, credential| all ^ credential.digest.fingerprint())
+    }
+
     /// The credential that `secret` is the secret of; if a name comes with it, only if it has that name.
     ///
     /// How long this takes does not depend on whose secret it is, nor on how much of it is right: it is compared, hashed,

@@ -38,6 +38,8 @@ struct Checked {
     unreached_grpc: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     empty_tokens_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    misplaced_seed: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -122,6 +124,7 @@ impl Checked {
             credentials: setup.node.credentials.iter().map(Known::from).collect(),
             unreached_grpc: setup.unreached_grpc().map(str::to_owned),
             empty_tokens_file: setup.empty_tokens_file().map(PathBuf::from),
+            misplaced_seed: setup.misplaced_seed(),
             advertise: setup.node.advertise,
             state_dir: setup.state_dir,
             settings: settings.collect(),
@@ -141,6 +144,9 @@ impl Checked {
         }
         if let Some(file) = &self.empty_tokens_file {
             output::line(format!("warning: the tokens file {} has no tokens", file.display()))?;
+        }
+        if let Some(text) = &self.misplaced_seed {
+            output::line(format!("warning: {text}"))?;
         }
         let secret = if self.has_secret { "with" } else { "without" };
         output::line(format!(

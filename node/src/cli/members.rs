@@ -31,6 +31,8 @@ pub(crate) struct Join {
 /// `shoal leave`.
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
+    /// The member that is to leave; without it the one that is asked
+    node_id: Option<NodeId>,
     /// Leave even if keys have fewer owners then, or if what others held is lost
     #[arg(long)]
     accept_loss: bool,
@@ -74,31 +76,33 @@ impl Join {
             "--node must name only the node that is to join; with several, name it as in `shoal join NODE_ID`"
         );
         let remote = Remote::connect_for_change(&self.target).await?;
-        let node = match self.node_id {
-            Some(node) => node,
-            None => remote.status().await?.node_id,
-        };
+        let before = remote.status().await?;
+        let node = self.node_id.unwrap_or_else(|| before.node_id.clone());
         let begun = remote.add_member(&node, self.replace.as_ref()).await?.epoch;
         let status = finished(&remote, begun).await?;
         if !is_member(&status, &node) {
             bail!("{node} ran out of room or was gone for too long while it joined: everything is as it was");
         }
-        report(&self.target, &status, &node, "joined")
+        let has_changed = status.epoch != before.epoch || before.phase != Phase::New;
+        report(&self.target, &status, &node, if has_changed { "joined" } else { "was a member already" })
     }
 }
 
 impl Leave {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         ensure!(
-            self.target.node.len() <= 1,
-            "--node must name only the node that is to leave; with several, name it as in `shoal remove NODE_ID`"
+            self.node_id.is_some() || self.target.node.len() <= 1,
+            "--node must name only the node that is to leave; with several, name it as in `shoal leave NODE_ID`"
         );
         let remote = Remote::connect_for_change(&self.target).await?;
-        let node = remote.status().await?.node_id;
+        let node = match self.node_id {
+            Some(node) => node,
+            None => remote.status().await?.node_id,
+        };
         let status = remove(&remote, &node, self.accept_loss).await?;
         // What it keeps for others should not be lost with it; but some of them may never be back.
         let patience = Instant::now() + FAREWELL;
-        while remote.status().await?.local.hints > 0 && Instant::now() < patience {
+        while hints_of(&remote, &node).await? > 0 && Instant::now() < patience {
             tokio::time::sleep(LOOK).await;
         }
         report(&self.target, &status, &node, "left and can be stopped")
@@ -134,6 +138,20 @@ impl Replicas {
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// None if the node does not answer.
+async fn hints_of(remote: &Remote, node: &NodeId) -> anyhow::Result<u64> {
+    let status = remote.status().await?;
+    if status.node_id == *node {
+        return Ok(status.local.hints);
+    }
+    Ok(status
+        .nodes
+        .iter()
+        .find(|known| known.node_id == *node)
+        .and_then(|known| known.report.as_ref())
+        .map_or(0, |report| report.stats.hints))
 }
 
 async fn remove(remote: &Remote, node: &NodeId, accept_loss: bool) -> anyhow::Result<Status> {

@@ -308,6 +308,10 @@ pub(super) fn config(contact: &Contact) -> anyhow::Result<ClientConfig> {
 
 fn unreached(error: ClientError, is_plain: bool) -> anyhow::Error {
     let what = match &error {
+        // The node's advice is for programs.
+        ClientError::Unauthenticated(why) if why.contains("Authorization") => {
+            return anyhow::anyhow!("not authenticated; {}", token::HINT);
+        }
         ClientError::Unauthenticated(_) => token::HINT,
         error if is_plain && error.to_string().contains("speaks TLS") => SECURED,
         _ => UNREACHED,

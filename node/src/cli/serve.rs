@@ -57,6 +57,7 @@ impl Serve {
         info!(
             node_id = %setup.node.node_id,
             resp = %listen.resp,
+            cluster_port = setup.options.failover.cluster_port,
             http = %listen.http,
             grpc = %listen.grpc,
             gossip = %listen.gossip,
@@ -76,6 +77,9 @@ impl Serve {
         }
         if let Some(grpc) = setup.unreached_grpc() {
             warn!(grpc, "{UNREACHED_GRPC}");
+        }
+        if let Some(text) = setup.misplaced_seed() {
+            warn!("{text}");
         }
         if !setup.is_member() && !setup.has_named_seeds() {
             info!(seeds = ?setup.node.seeds, "not among the seeds: this node is a gateway until it joins");

@@ -20,6 +20,7 @@ pub(crate) use findings::AWAITS_CALL;
 #[doc(hidden)]
 pub use troubles::EXPIRES_SOON;
 pub(crate) use troubles::{Counts, Readings, SLOW_READ};
+pub(crate) use vitals::CREDENTIALS;
 pub(crate) use weak_spot::WeakSpot;
 
 use findings::Finding;

@@ -115,6 +115,9 @@ fn crash_loop<'a>(node: &'a Node, details: &Details) -> Option<Finding<'a>> {
     Some(Finding::new(Kind::CrashLoop, node, format!("has restarted {count} times within minutes"), remedy))
 }
 
+/// The name among the settings of [`Vitals`] for a fingerprint of the password and the tokens.
+pub(crate) const CREDENTIALS: &str = "credentials";
+
 /// Compares each member with one whose settings are the most common.
 fn other_settings<'a>(members: &[(&'a Node, &Vitals)]) -> Vec<Finding<'a>> {
     let alike = |vitals: &Vitals| members.iter().filter(|(_, it)| it.settings == vitals.settings).count();
@@ -123,7 +126,10 @@ fn other_settings<'a>(members: &[(&'a Node, &Vitals)]) -> Vec<Finding<'a>> {
     };
     let difference = |(name, value): &(String, String)| {
         let (_, usual) = usual.settings.iter().find(|(other, usual)| other == name && usual != value)?;
-        Some(format!("{name} = {value} instead of {usual}"))
+        Some(match name.as_str() {
+            CREDENTIALS => "another password or other tokens".into(),
+            _ => format!("{name} = {value} instead of {usual}"),
+        })
     };
     let finding = |(node, vitals): &(&'a Node, &Vitals)| {
         let differences = Vec::from_iter(vitals.settings.iter().filter_map(difference));

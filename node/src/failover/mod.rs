@@ -12,6 +12,7 @@
 mod gap;
 mod probes;
 mod roster;
+mod stops;
 
 pub(crate) use probes::Probes;
 pub(crate) use roster::{Reach, Roster, Target};
@@ -60,6 +61,8 @@ pub(crate) struct Failover {
     // Held for an instant.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
     is_stopping: AtomicBool,
+    /// See [`Failover::claim_stop`].
+    claims_stop: AtomicBool,
     /// As of the last heartbeat. Without heartbeats it stays empty.
     rosters: watch::Sender<Arc<Roster>>,
     /// Each with the time of its replacement, the latest first. Held for an instant.
@@ -82,6 +85,7 @@ impl Failover {
             peers,
             heard: Mutex::default(),
             is_stopping: false.into(),
+            claims_stop: false.into(),
             rosters,
             former: Mutex::default(),
         }

@@ -76,6 +76,15 @@ pub(super) fn risk_of_doubts(local: &LocalReplica) -> Option<StopRisk> {
 
 /// The risk if every member `stops` of which that is true.
 pub(super) fn stop_risk(view: &ClusterView, stops: impl Fn(&Member) -> bool) -> Option<StopRisk> {
+    stop_risk_beside(view, stops, &BTreeSet::new())
+}
+
+/// [`stop_risk`] if the members that are `leaving` were down already.
+pub(crate) fn stop_risk_beside(
+    view: &ClusterView,
+    stops: impl Fn(&Member) -> bool,
+    leaving: &BTreeSet<NodeId>,
+) -> Option<StopRisk> {
     let record = view.record()?;
     let staying =
         BTreeSet::from_iter((0..).zip(record.members()).filter(|(_, it)| !stops(it)).map(|it| it.0));
@@ -84,7 +93,9 @@ pub(super) fn stop_risk(view: &ClusterView, stops: impl Fn(&Member) -> bool) -> 
     }
     let mut usable = usable(view, &view.living() & &staying);
     // A stop must leave a quorum to the requests of every member.
-    usable.retain(|member| view.undialled_by(*member).is_none());
+    usable.retain(|member| {
+        view.undialled_by(*member).is_none() && !leaving.contains(&view.member(*member).node_id)
+    });
     // Half of an even number of owners hold everything, and are no quorum. That must do only where no more stay.
     let is_safe = |owners: &[u16]| {
         owners.iter().all(|owner| staying.contains(owner))

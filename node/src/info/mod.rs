@@ -22,13 +22,13 @@ use crate::{
         PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, TierStats, Topology, TopologyNode,
         WorkerStatus,
     },
+    auth::Auth,
     coordinator::{Hints, HotSpots},
     diagnosis::{Diagnosis, traffic::Moment, wire::NodeTraffic},
     failover::Failover,
     frontend::resp::RespCounters,
     limits,
     metrics::{self, Connections, Load, Metrics},
-    quota::Quotas,
     region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter, pacing::rest_after},
     request_log::Samples,
@@ -39,6 +39,7 @@ use crate::{
 };
 use bytes::Bytes;
 use checks::stop_risk;
+pub(crate) use checks::stop_risk_beside;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, join, ready},
@@ -108,7 +109,7 @@ pub(crate) struct Parts {
     pub(crate) grpc: Arc<Connections>,
     pub(crate) memcached: Arc<Connections>,
     pub(crate) gossip: Arc<GossipCounters>,
-    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) auth: Arc<Auth>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) workers: Arc<Workers>,
     pub(crate) live: Arc<RuntimeConfig>,
@@ -288,6 +289,10 @@ impl ClusterInfo for NodeFacts {
                 SlotRange { start, end, owners }
             });
         ranges.collect()
+    }
+
+    fn cluster_ports(&self) -> BTreeMap<NodeId, u16> {
+        self.parts.cluster.view().cluster_ports().clone()
     }
 
     fn stats(&self) -> NodeStats {

@@ -20,7 +20,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         shards(&parts.local.store.shard_sizes()),
         super::tiers::families(&parts.local.tier_stats()),
         refetches(parts),
-        parts.quotas.families(),
+        parts.auth.quotas.families(),
         hints(stats),
         leases(parts),
         membership(parts),

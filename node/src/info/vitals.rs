@@ -1,7 +1,10 @@
 //! Gathers this node's [`Vitals`].
 
 use super::{NodeFacts, Parts};
-use crate::metrics::{Connections, Ending, HandshakeFailure, Refused};
+use crate::{
+    diagnosis::CREDENTIALS,
+    metrics::{Connections, Ending, HandshakeFailure, Refused},
+};
 use shoal_peer::message::Vitals;
 
 /// The settings that change at run time, and in which members would treat the same request differently.
@@ -18,7 +21,7 @@ impl NodeFacts {
     /// The counts of [`Vitals`] since the start.
     pub(super) fn refusals(&self) -> [u64; 7] {
         use HandshakeFailure::{ClientCertificate, Crowded, Incompatible, NotTls, RefusedByClient};
-        let Parts { metrics, quotas, .. } = &self.parts;
+        let Parts { metrics, auth, .. } = &self.parts;
         // A load balancer's probe just hangs up.
         let handshakes = [NotTls, ClientCertificate, RefusedByClient, Incompatible, Crowded];
         [
@@ -28,13 +31,14 @@ impl NodeFacts {
             metrics.handshakes_failed.sum_of(&handshakes.map(HandshakeFailure::name)),
             metrics.auth_refused.sum_of(&[Refused::Wrong.name()]),
             metrics.auth_refused.sum_of(&[Refused::Missing, Refused::Forbidden].map(Refused::name)),
-            quotas.refused(),
+            auth.quotas.refused(),
         ]
     }
 
     pub(super) fn own_vitals(&self) -> Vitals {
-        let Parts { peers, live, shared_settings, resp, .. } = &self.parts;
+        let Parts { peers, live, shared_settings, resp, auth, .. } = &self.parts;
         let live = live.all().into_iter().filter(|(name, _)| SHARED_SETTINGS.contains(name));
+        let live = live.chain([(CREDENTIALS, auth.files().fingerprint().to_string())]);
         let settings =
             shared_settings.iter().cloned().chain(live).map(|(name, value)| (name.into(), value)).collect();
         let (refusals, proxied) = (self.refusals(), peers.proxied());

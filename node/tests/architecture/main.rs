@@ -104,6 +104,7 @@ const NODE: &Edges = &[
         "shoal_node::info",
         &[
             "admin",
+            "auth",
             "coordinator",
             "diagnosis",
             "failover",
@@ -111,7 +112,6 @@ const NODE: &Edges = &[
             "limits",
             "metrics",
             "mutant",
-            "quota",
             "region",
             "replica",
             "request_log",

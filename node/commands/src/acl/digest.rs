@@ -21,6 +21,12 @@ impl Digest {
         Self(bytes)
     }
 
+    /// Enough to tell that two secrets differ, and too little to find one.
+    #[must_use]
+    pub fn fingerprint(&self) -> u16 {
+        u16::from_le_bytes([self.0[0], self.0[1]])
+    }
+
     pub(super) fn hex(&self) -> String {
         hex::encode(self.0)
     }

@@ -249,6 +249,8 @@ calls! {
     /// For `length`, has the node seal nothing above the present tick of its clock, which is the reply. Zero ends the hold of that
     /// `flush`. `None` if the node has no room for another.
     151 HoldSeals { flush: (NodeId, u64), length: Duration } -> Option<u64>;
+    /// Whether the node stops, or is asking whether it may.
+    152 IsAboutToStop -> bool;
 }
 
 /// What clients subscribe to.

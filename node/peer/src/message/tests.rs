@@ -170,6 +170,7 @@ fn samples() -> Vec<(Request, Reply)> {
             Reply::GetRecencies(vec![(2, Some(UnixMillis(9)))]),
         ),
         (GetPauses.into(), Reply::GetPauses(vec![(2_000, 5)])),
+        (IsAboutToStop.into(), Reply::IsAboutToStop(true)),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

@@ -23,6 +23,8 @@ use tracing::{info, warn};
 
 /// The pause before a pod that could not leave tries again.
 const LEAVE_AGAIN: Duration = Duration::from_secs(1);
+/// The shortest pause before a pod asks again whether it is safe to stop.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a pod asks for its zone if it has one already.
 const PATIENCE_OF_MEMBERS: Duration = Duration::from_secs(3);
 /// The variable with the pod's termination grace period in seconds, for when the StatefulSet cannot be read.
@@ -131,8 +133,26 @@ impl Pod {
                 Ok(()) => info!("the StatefulSet was scaled down: this node has left"),
                 Err(_) => warn!("this node stops without having left"),
             },
-            Stop::WhenSafe(patience) => until_safe(node, patience.saturating_sub(began.elapsed())).await,
+            Stop::WhenSafe(patience) => self.until_safe(node, patience.saturating_sub(began.elapsed())).await,
             Stop::Now => {}
+        }
+    }
+
+    async fn until_safe(&self, node: &RunningNode, patience: Duration) {
+        let deadline = Instant::now() + patience;
+        // Pods that have asked at once, and have stood in each other's way, ask at different times next.
+        let pause = ASK_AGAIN + ASK_AGAIN * (self.ordinal % 64) as u32 / 8;
+        let mut notes = LogGate::new(limits::LOGGED_AGAIN);
+        while let Some(risk) = node.claim_stop().await {
+            let now = Instant::now();
+            if now >= deadline {
+                warn!(%risk, "this node stops although that is not safe");
+                return;
+            }
+            if notes.pass(now).is_some() {
+                info!(%risk, "this node waits until it is safe to stop");
+            }
+            sleep(pause).await;
         }
     }
 }
@@ -145,23 +165,6 @@ async fn leave(node: &RunningNode, patience: Duration) {
             warn!(%error, held_back, "cannot leave yet");
         }
         sleep(LEAVE_AGAIN).await;
-    }
-}
-
-async fn until_safe(node: &RunningNode, patience: Duration) {
-    let deadline = Instant::now() + patience;
-    let mut views = node.local().cluster.subscribe();
-    let mut notes = LogGate::new(limits::LOGGED_AGAIN);
-    while let Some(risk) = node.info().stop_risk() {
-        let now = Instant::now();
-        if now >= deadline {
-            warn!(%risk, "this node stops although that is not safe");
-            return;
-        }
-        if notes.pass(now).is_some() {
-            info!(%risk, "this node waits until it is safe to stop");
-        }
-        let _ = timeout(deadline - now, views.changed()).await;
     }
 }
 

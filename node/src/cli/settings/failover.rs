@@ -1,4 +1,4 @@
-//! The Sentinel port, and the standalone port that comes with it.
+//! The further ports for Redis clients: Sentinel's, the standalone port that comes with it, and the cluster port.
 
 use super::{
     Settings,
@@ -17,6 +17,12 @@ pub(super) fn standalone(settings: &Settings) -> Option<SocketAddr> {
     settings.standalone.0.or_else(|| beside(settings.sentinel.0?))
 }
 
+/// Where the cluster port listens, unless it is the RESP port.
+pub(super) fn cluster(settings: &Settings) -> Option<SocketAddr> {
+    let resp = settings.resp.0;
+    settings.cluster_port.0.map(|port| SocketAddr::new(resp.ip(), port)).filter(|it| *it != resp)
+}
+
 /// A port that listens on every interface is advertised under the host of `resp`, the advertised RESP address.
 pub(super) fn config(settings: &Settings, resp: &str, complaints: &mut Vec<Complaint>) -> FailoverConfig {
     let endpoint = |listen: Option<SocketAddr>, told: &Option<HostPort>| {
@@ -31,6 +37,7 @@ pub(super) fn config(settings: &Settings, resp: &str, complaints: &mut Vec<Compl
     let mut config = FailoverConfig::default();
     config.sentinel = endpoint(settings.sentinel.0, &settings.advertise_sentinel.0);
     config.standalone = endpoint(standalone(settings), &settings.advertise_standalone.0);
+    config.cluster_port = settings.cluster_port.0;
     config.sentinel_names = settings.sentinel_names.0.iter().map(ToString::to_string).collect();
     config.close_when_cut_off = settings.close_when_cut_off.0;
     config.maint_notifications = settings.maint_notifications.0;

@@ -126,6 +126,7 @@ fn frontends(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
         ("memcached", settings.memcached.0),
         ("sentinel", settings.sentinel.0),
         ("standalone", failover::standalone(settings)),
+        ("cluster_port", failover::cluster(settings)),
     ];
     frontends.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
 }

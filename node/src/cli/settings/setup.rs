@@ -152,6 +152,17 @@ impl Setup {
         (is_local(grpc) && !is_local(gossip)).then_some(grpc)
     }
 
+    /// What is likely wrong with a seed whose port this node uses for something else than gossip.
+    pub(crate) fn misplaced_seed(&self) -> Option<String> {
+        let ListenAddresses { resp, http, grpc, gossip, .. } = self.node.listen;
+        let others = [("RESP", resp.port()), ("HTTP", http.port()), ("gRPC", grpc.port())];
+        self.node.seeds.iter().find_map(|seed| {
+            let port = seed.rsplit(':').next()?.parse::<u16>().ok().filter(|port| *port != gossip.port())?;
+            let (name, _) = others.iter().find(|(_, other)| *other == port)?;
+            Some(format!("the seed {seed} has this node's {name} port; seeds are gossip addresses, and its gossip port is {}", gossip.port()))
+        })
+    }
+
     /// The tokens file, if it has no token.
     pub(crate) fn empty_tokens_file(&self) -> Option<&Path> {
         self.files
@@ -221,6 +232,8 @@ fn advertise(settings: &Settings, complaints: &mut Vec<Complaint>) -> Addresses 
         (Some(told), _) => told,
         (None, _) if !is_unspecified(listen.ip()) => listen.to_string(),
         (None, Some(gossip)) => SocketAddr::new(gossip.ip(), listen.port()).to_string(),
+        // The address that gossip needs will do for this frontend, too.
+        (None, None) if name != "advertise_gossip" && is_unspecified(settings.gossip.0.ip()) => String::new(),
         (None, None) => {
             complaints.push((name, format!("others cannot dial {listen}, where this node listens")));
             String::new()

@@ -84,6 +84,8 @@ settings! {
     sentinel_names: Vec<Name> = "mymaster", "NAME,...";
     /// Listen here for RESP as one Redis server, not a cluster; Sentinel sends clients here [default: its port + 1000]
     standalone: Option<SocketAddr> = "", "ADDR";
+    /// Listen on this port of RESP's host for Redis clients in cluster mode, such as 17379; no others may use it [default: none]
+    cluster_port: Option<u16> = "", "PORT";
     /// Batch the system calls of clients' sockets through io_uring, where the system allows it
     io_uring: bool = "true", "BOOL";
     /// Where clients reach RESP [default: the listen address]

@@ -125,7 +125,7 @@ fn frontends_on_every_interface_are_advertised_under_the_host_of_gossip() {
     let mut flags = flags(&everywhere);
     let error = load(&flags, &secrets()).map(drop).unwrap_err().to_string();
     assert!(error.contains("advertise_gossip must be set") && error.contains("[::]:7382"), "{error}");
-    assert!(error.contains("advertise_grpc must be set") && !error.contains("advertise_resp"), "{error}");
+    assert!(!error.contains("advertise_grpc") && !error.contains("advertise_resp"), "{error}");
 
     flags.values.insert("advertise_gossip", "10.0.0.9:7382".into());
     let node = load(&flags, &secrets()).unwrap().node;
@@ -394,4 +394,24 @@ fn variables_that_are_no_settings_are_told_apart() {
     let mut environment = variables(&known.map(|name| (name, "a")));
     environment.insert("SHOAL_ZNOE".into(), "b".into());
     assert_eq!(unknown_variables(&environment), ["SHOAL_ZNOE"]);
+}
+
+#[test]
+fn a_seed_with_another_port_of_this_node_is_named() {
+    let warning = |seed| load(&flags(&[("seed", seed)]), &secrets()).unwrap().misplaced_seed();
+    assert_eq!(warning("127.0.0.1:7382,127.0.0.1:7482"), None);
+    let text = warning("127.0.0.1:7382,127.0.0.2:7379").unwrap();
+    assert!(text.contains("127.0.0.2:7379 has this node's RESP port") && text.ends_with("7382"), "{text}");
+}
+
+#[test]
+fn the_cluster_port_may_be_the_resp_port_and_no_other_one() {
+    let load = |port| load(&flags(&[("bootstrap", "true"), ("cluster_port", port)]), &secrets());
+    for port in ["17379", "7379"] {
+        assert_eq!(load(port).unwrap().options.failover.cluster_port, port.parse().ok());
+    }
+    for (port, why) in [("7380", "http listens there already"), ("0", "other than 0"), ("host:1", "number")] {
+        let error = load(port).map(drop).unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
+    }
 }

@@ -12,6 +12,7 @@ mod fast_path;
 mod input;
 mod news;
 mod order;
+mod redirects;
 mod replies;
 mod requests;
 mod revocation;
@@ -27,7 +28,7 @@ use super::{
     clients::{Holding, Present},
     command::Prepared,
     pipeline::Pipeline,
-    redirects::Watch,
+    redirects::{Follower, Watch},
     session::{self, Session},
     stats::command_stats::Meter,
     transaction::{Phase, Transaction},
@@ -189,6 +190,10 @@ struct Connection<'a> {
     /// A push about the nodes that waits for its place between replies.
     notice: Option<Bytes>,
     watch: Watch,
+    /// Takes the place of `watch` on the cluster port.
+    follower: Follower,
+    /// It is to see the requests of this turn.
+    checks_slots: bool,
     /// Present once commands are measured.
     meter: Option<Box<Meter<'a>>>,
     /// Bytes that came and went since others had their turn. Commands and slow programs count as bytes, too.
@@ -235,6 +240,8 @@ impl<'a> Connection<'a> {
             mail: (0, 0),
             notice: None,
             watch: Watch::default(),
+            follower: Follower::default(),
+            checks_slots: false,
             meter: None,
             work: 0,
             is_backup: false,

@@ -68,9 +68,13 @@ impl RespFrontend {
 
     /// The port that clients in this mode are told to dial.
     pub(super) fn port(&self, mode: Mode) -> u16 {
-        let standalone = self.failover.as_ref().and_then(|failover| failover.config.standalone.as_ref());
-        let port = standalone.and_then(|it| it.advertise.rsplit(':').next()?.parse().ok());
-        port.filter(|_| mode == Mode::Standalone).unwrap_or_else(|| self.info.me().port)
+        let config = self.failover.as_ref().map(|failover| &failover.config);
+        let port = config.and_then(|config| match mode {
+            Mode::Cluster => None,
+            Mode::ClusterOnly => config.cluster_port,
+            Mode::Standalone => config.standalone.as_ref()?.advertise.rsplit(':').next()?.parse().ok(),
+        });
+        port.unwrap_or_else(|| self.info.me().port)
     }
 }
 

@@ -94,14 +94,18 @@ pub(super) type Waited = Arc<Mutex<UnixMillis>>;
 /// What a port calls the node. Some libraries refuse databases and keys in several slots if they hear of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
+    /// A node of a cluster, for clients of any kind.
     Cluster,
+    /// A node of a cluster whose clients all route by slots: the cluster port.
+    ClusterOnly,
+    /// One server.
     Standalone,
 }
 
 impl Mode {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Cluster => "cluster",
+            Self::Cluster | Self::ClusterOnly => "cluster",
             Self::Standalone => "standalone",
         }
     }

@@ -435,3 +435,13 @@ async fn commands_that_act_on_the_node_that_they_ask_refuse_a_list() {
         assert!(said.stderr.contains(&format!("only the node that is to {command}")), "{}", said.stderr);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_leaves_and_joins_by_its_name_and_does_not_join_twice() {
+    let cluster = TestCluster::start_with(2, |config| (config.replicas, config.vnodes) = (1, 16)).await;
+    let (shoal, other) = (At::node(&cluster, 0), cluster.nodes[1].config.node_id.as_str());
+    for (command, done) in [("join", "was a member already"), ("leave", "left"), ("join", "joined")] {
+        let said = shoal.text(&[command, other]).await;
+        assert!(said.starts_with(&format!("{other} {done}")), "{said}");
+    }
+}

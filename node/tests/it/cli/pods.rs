@@ -1,8 +1,8 @@
-//! Pods that cannot read the Kubernetes API. These have no service account.
+//! When pods start and stop. These cannot read the Kubernetes API: they have no service account.
 
 use crate::support::{
     child::{Process, shoal},
-    cluster::eventually,
+    cluster::{TestCluster, eventually},
     ports::free_addresses,
     raw::http_get,
 };
@@ -66,4 +66,20 @@ async fn a_member_restarts_in_its_zone_and_a_pod_stops_only_when_that_is_safe() 
     pods.until(&running[2], 2, "ready", 200).await;
     assert!(http_get(pods.listen[2].http, "/metrics").await.1.contains(r#"zone="z2""#));
     assert!(running[1].ended().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_members_that_ask_at_once_only_one_may_stop() {
+    let cluster = TestCluster::start(3).await;
+    let is_safe = |node| cluster.info(node).stop_risk().is_none();
+    eventually("each may stop", async || (0..3).all(is_safe)).await;
+    let claim = async |node: usize| cluster.node(node).claim_stop().await.is_none();
+    let together = futures::future::join_all((0..3).map(claim)).await;
+    assert!(together.iter().filter(|may| **may).count() <= 1, "{together:?}");
+
+    let first = together.iter().position(|may| *may).unwrap_or(0);
+    eventually("one may stop", async || claim(first).await).await;
+    for other in (0..3).filter(|node| *node != first) {
+        assert!(!claim(other).await);
+    }
 }

@@ -3,6 +3,7 @@
 use crate::{
     members::processes::Processes,
     protocols::databases::{ask, check},
+    security::auth::guarded,
     support::{
         certificates::{Authority, LOOPBACK},
         child::{diagnosed, run},
@@ -63,6 +64,18 @@ async fn it_tells_whom_another_node_turns_away_and_how_its_settings_differ() {
     .await;
     eventually("the levels differ", async || lists(&cluster, "other_settings", "read_consistency = ").await)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_warns_of_a_member_with_another_password_or_without_the_cluster_port() {
+    let mut cluster = TestCluster::prepare(3, for_edits);
+    guarded(&mut cluster.nodes[2].config);
+    cluster.nodes[2].options.failover.cluster_port = Some(cluster.resp(2).port());
+    for i in 0..3 {
+        cluster.start_node(i).await;
+    }
+    let differences = "cluster_port = a port instead of none, another password or other tokens";
+    eventually("they differ", async || lists(&cluster, "other_settings", differences).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

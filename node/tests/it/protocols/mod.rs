@@ -2,6 +2,7 @@
 
 mod all_frontends;
 mod bad_input;
+mod cluster_port;
 mod collection_frontends;
 mod command_table;
 pub(crate) mod commands;

@@ -8,6 +8,7 @@ use crate::{
         Command, Reply,
         resp::{
             plan::{Plan, answer::Answer},
+            session::Mode,
             wire::{request::Request, writer::Writer},
         },
     },
@@ -48,7 +49,7 @@ pub(super) fn slot(argument: &[u8]) -> Result<u16, CommandError> {
 
 /// `CLUSTER subcommand`
 pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let (info, writer) = (&*context.frontend.info, &mut context.writer);
+    let (info, mode, writer) = (&*context.frontend.info, context.session.mode, &mut context.writer);
     if matches!(request.subcommand(), "SLOTS" | "SHARDS" | "NODES") {
         context.frontend.redirects.asks(&context.session.peer);
     }
@@ -56,9 +57,9 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
     let owners =
         if super::slots::takes_no_replicas(context.frontend, context.session) { 1 } else { usize::MAX };
     match (request.subcommand(), request.len()) {
-        ("SLOTS", 2) => slots(info, owners, writer),
-        ("SHARDS", 2) => shards(info, owners, writer),
-        ("NODES", 2) => writer.text(&nodes(info)),
+        ("SLOTS", 2) => slots(info, mode, owners, writer),
+        ("SHARDS", 2) => shards(info, mode, owners, writer),
+        ("NODES", 2) => writer.text(&nodes(info, mode)),
         ("INFO", 2) => writer.text(&summary(info)),
         ("MYID", 2) => writer.bulk(info.me().redis_id.as_bytes()),
         ("REPLICAS", 3) => writer.array(0),
@@ -115,10 +116,10 @@ pub(super) fn readwrite(context: &mut Context<'_>, request: &Request) -> Result<
     accepted(context, request)
 }
 
-/// Every range with its owners as cluster clients are told them.
-pub(in crate::frontend::resp) fn told_ranges(info: &dyn ClusterInfo) -> Vec<SlotRange> {
+/// Every range with its owners as cluster clients are told them on a port with this `mode`.
+pub(in crate::frontend::resp) fn told_ranges(info: &dyn ClusterInfo, mode: Mode) -> Vec<SlotRange> {
     let live = live_nodes(info);
-    told(ranges(info, &live), &live)
+    told(ranges(info, mode, &live), &live)
 }
 
 /// Leaves out the dead, for whom clients would wait when they read from any owner or ask again. They stay where a single node lives:
@@ -137,8 +138,8 @@ fn told(mut ranges: Vec<SlotRange>, live: &BTreeSet<NodeId>) -> Vec<SlotRange> {
 }
 
 /// Clients take the first owner of a range for its master, and expect to reach all of them.
-fn slots(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
-    let mut ranges = told_ranges(info);
+fn slots(info: &dyn ClusterInfo, mode: Mode, most_owners: usize, writer: &mut Writer<'_>) {
+    let mut ranges = told_ranges(info, mode);
     ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
     writer.array(ranges.len());
     for range in &ranges {
@@ -155,9 +156,9 @@ fn slots(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
 }
 
 /// A shard is all ranges that have the same owners in the same order.
-fn shards(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
+fn shards(info: &dyn ClusterInfo, mode: Mode, most_owners: usize, writer: &mut Writer<'_>) {
     let live = live_nodes(info);
-    let mut ranges = ranges(info, &live);
+    let mut ranges = ranges(info, mode, &live);
     ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
     let mut shards: BTreeMap<Vec<&str>, Vec<&SlotRange>> = BTreeMap::new();
     for range in &ranges {
@@ -206,9 +207,9 @@ fn shard_node(node: &NodeAddress, first: bool, health: &str, writer: &mut Writer
 }
 
 /// One line per owner, all of them masters of the ranges they are first for.
-fn nodes(info: &dyn ClusterInfo) -> String {
+fn nodes(info: &dyn ClusterInfo, mode: Mode) -> String {
     let live = live_nodes(info);
-    let (me, ranges) = (info.me(), ranges(info, &live));
+    let (me, ranges) = (told_me(info, mode), ranges(info, mode, &live));
     let epoch = info.status().epoch;
     let mut lines: BTreeMap<&str, (&NodeAddress, String)> =
         BTreeMap::from([(me.redis_id.as_str(), (&me, String::new()))]);
@@ -261,12 +262,32 @@ fn summary(info: &dyn ClusterInfo) -> String {
 }
 
 /// All ranges, of each the owners that live first: one that does not is no master to send commands to.
-fn ranges(info: &dyn ClusterInfo, live: &BTreeSet<NodeId>) -> Vec<SlotRange> {
+fn ranges(info: &dyn ClusterInfo, mode: Mode, live: &BTreeSet<NodeId>) -> Vec<SlotRange> {
     let mut ranges = info.slot_ranges();
+    if mode == Mode::ClusterOnly {
+        use_cluster_ports(&mut ranges, &info.cluster_ports(), &told_me(info, mode));
+    }
     for range in &mut ranges {
         range.owners.sort_by_key(|owner| !live.contains(&owner.node_id));
     }
     ranges
+}
+
+/// Leaves out the owners without a cluster port. A client that asked one of them for its map would stay on the RESP ports.
+fn use_cluster_ports(ranges: &mut [SlotRange], ports: &BTreeMap<NodeId, u16>, me: &NodeAddress) {
+    for range in ranges {
+        range.owners.retain_mut(|owner| ports.get(&owner.node_id).map(|port| owner.port = *port).is_some());
+        if range.owners.is_empty() {
+            range.owners.push(me.clone());
+        }
+    }
+}
+
+/// This node, as clients on a port with this `mode` know it.
+pub(in crate::frontend::resp) fn told_me(info: &dyn ClusterInfo, mode: Mode) -> NodeAddress {
+    let me = info.me();
+    let port = info.cluster_ports().remove(&me.node_id).filter(|_| mode == Mode::ClusterOnly);
+    NodeAddress { port: port.unwrap_or(me.port), ..me }
 }
 
 fn live_nodes(info: &dyn ClusterInfo) -> BTreeSet<NodeId> {
@@ -305,10 +326,23 @@ mod tests {
     }
 
     #[test]
+    fn the_cluster_port_names_only_owners_that_have_one() {
+        let told = |ports: &[(&str, u16)]| {
+            let ports = ports.iter().map(|(name, port)| (NodeId::new(name).unwrap(), *port)).collect();
+            let mut ranges = ThreeNodes.slot_ranges();
+            use_cluster_ports(&mut ranges, &ports, &NodeAddress { port: 11, ..ThreeNodes.me() });
+            Vec::from_iter(ranges.iter().map(|it| Vec::from_iter(it.owners.iter().map(|owner| owner.port))))
+        };
+        assert_eq!(told(&[("node-1", 11), ("node-2", 12), ("node-3", 13)]), [[11, 12], [12, 13]]);
+        assert_eq!(told(&[("node-1", 11), ("node-3", 13)]), [[11], [13]]);
+        assert_eq!(told(&[("node-1", 11)]), [[11], [11]], "this node stands in");
+    }
+
+    #[test]
     fn nobody_is_told_of_one_node_alone() {
         let told = |live: &[&str]| {
             let live = named(live);
-            let ranges = told(ranges(&ThreeNodes, &live), &live);
+            let ranges = told(ranges(&ThreeNodes, Mode::Cluster, &live), &live);
             ranges
                 .iter()
                 .map(|range| range.owners.iter().map(|owner| owner.port).collect())

@@ -39,6 +39,8 @@ pub(in crate::frontend::resp) enum CommandError {
     ClientType(String),
     #[error("{CROSS_SLOT}")]
     CrossSlot,
+    #[error("MOVED {slot} {address}")]
+    Moved { slot: u16, address: String },
     #[error(transparent)]
     Program(#[from] ProgramError),
     #[error("'{name}' {reason}")]
@@ -153,7 +155,7 @@ impl CommandError {
     pub(in crate::frontend::resp) fn text(&self) -> String {
         match self {
             Self::Program(error) => error.to_string(),
-            Self::CrossSlot => self.to_string(),
+            Self::CrossSlot | Self::Moved { .. } => self.to_string(),
             Self::NoScript => format!("NOSCRIPT {self}"),
             Self::NoMaster => format!("LOADING {self}"),
             Self::NotBusy => format!("NOTBUSY {self}"),

@@ -188,7 +188,7 @@ fn node(
         Handler::Script => Async(|f, r, _| Box::pin(script::script(f, r))),
         Handler::Select => Local(database::select),
         Handler::SetUser => ChangeUsers(acl::set_user(&frontend.gate.auth, request)?),
-        Handler::SlotStats => Plan(slots::stats(&*frontend.info, request)?),
+        Handler::SlotStats => Plan(slots::stats(&*frontend.info, session.mode, request)?),
         Handler::SlowLog => Local(diagnosis::slow_log),
         Handler::Subscribe(Channel) => Local(|c, r| pubsub::subscribe(c, r, Channel)),
         Handler::Subscribe(Pattern) => Local(|c, r| pubsub::subscribe(c, r, Pattern)),

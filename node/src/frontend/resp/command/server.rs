@@ -252,7 +252,7 @@ fn replication_lines(_: &Facts<'_>) -> Lines {
 
 fn cluster_lines(Facts { mode, stats, status, .. }: &Facts<'_>) -> Lines {
     vec![
-        ("cluster_enabled", u8::from(*mode == Mode::Cluster).to_string()),
+        ("cluster_enabled", u8::from(*mode != Mode::Standalone).to_string()),
         ("cluster_name", status.cluster.clone()),
         ("ring_epoch", status.epoch.to_string()),
         ("ring_replicas", status.replicas.to_string()),

@@ -1,7 +1,8 @@
 //! Commands about the slots for which `CLUSTER SLOTS` names this node first.
 //!
 //! Cluster clients send `SCAN` and `DBSIZE` to every node and add the answers up; plain clients ask one node. Both send the
-//! same bytes, and a wrong guess would hide keys from a plain client. So only `cluster_strict`, or a client's name, makes it a cluster client.
+//! same bytes, and a wrong guess would hide keys from a plain client. So only the cluster port, `cluster_strict` or a client's name
+//! makes it a cluster client.
 
 use super::{
     cluster::{self, SLOTS, told_ranges},
@@ -39,7 +40,7 @@ pub(in crate::frontend::resp) fn is_cluster_client(frontend: &RespFrontend, sess
 
 /// Whether its port counts, lists and announces only this node's slots.
 pub(in crate::frontend::resp) fn is_strict(frontend: &RespFrontend, session: &Session) -> bool {
-    session.mode == Mode::Cluster && frontend.live.cluster_strict()
+    session.mode == Mode::ClusterOnly || (session.mode == Mode::Cluster && frontend.live.cluster_strict())
 }
 
 fn is_glide(session: &Session) -> bool {
@@ -65,9 +66,9 @@ pub(super) fn takes_no_replicas(frontend: &RespFrontend, session: &Session) -> b
     is_cluster_client(frontend, session) || is_glide(session)
 }
 
-fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {
+fn own_slots(info: &dyn ClusterInfo, mode: Mode, within: RangeInclusive<u16>) -> Slots {
     let me = info.me().node_id;
-    let own = told_ranges(info)
+    let own = told_ranges(info, mode)
         .into_iter()
         .filter(|range| range.owners.first().is_some_and(|first| first.node_id == me));
     own.map(|range| range.start.max(*within.start())..=range.end.min(*within.end())).collect()
@@ -81,7 +82,7 @@ pub(super) fn scan(
 ) -> Result<Plan, CommandError> {
     let mut plan = keyspace::scan(request)?;
     if is_cluster_client(frontend, session) {
-        plan = over(own_slots(&*frontend.info, EVERY_SLOT), plan);
+        plan = over(own_slots(&*frontend.info, session.mode, EVERY_SLOT), plan);
     }
     if session.keyspace != Keyspace::FIRST {
         plan.relocate(session.keyspace)?;
@@ -92,7 +93,7 @@ pub(super) fn scan(
 /// `KEYS`
 pub(super) fn keys(frontend: &RespFrontend, session: &Session, request: &Request) -> Plan {
     let own = is_strict(frontend, session)
-        .then(|| BTreeSet::from_iter(own_slots(&*frontend.info, EVERY_SLOT).iter()));
+        .then(|| BTreeSet::from_iter(own_slots(&*frontend.info, session.mode, EVERY_SLOT).iter()));
     let (info, single) = (frontend.info.clone(), frontend.backend.single_slot(session.keyspace));
     keyspace::keys(request, move |key| {
         own.as_ref().is_none_or(|own| own.contains(&single.unwrap_or_else(|| info.key_slot(key.as_bytes()))))
@@ -119,7 +120,7 @@ fn over(slots: Slots, mut scan: Plan) -> Plan {
 pub(super) fn dbsize(frontend: &RespFrontend, session: &Session) -> Option<Plan> {
     let counts = adds_sizes(frontend, session) && frontend.info.stats().entries <= limits::DBSIZE_COUNTED;
     counts.then(|| {
-        Plan::one(Command::CountSlots(own_slots(&*frontend.info, EVERY_SLOT)), |reply, _| {
+        Plan::one(Command::CountSlots(own_slots(&*frontend.info, session.mode, EVERY_SLOT)), |reply, _| {
             Answer::number(Some(counts_of(reply).iter().map(|(_, count)| count).sum()))
         })
     })
@@ -131,7 +132,7 @@ pub(super) fn share(frontend: &RespFrontend, session: &Session, entries: u64) ->
         return entries;
     }
     let info = &*frontend.info;
-    let own = Vec::from_iter(own_slots(info, EVERY_SLOT).iter());
+    let own = Vec::from_iter(own_slots(info, session.mode, EVERY_SLOT).iter());
     if let Some(share) = info.share_of_slots(session.keyspace, &own) {
         return (entries as f64 * share).round() as u64;
     }
@@ -143,7 +144,7 @@ pub(super) fn share(frontend: &RespFrontend, session: &Session, entries: u64) ->
 }
 
 /// `CLUSTER SLOT-STATS SLOTSRANGE start end | ORDERBY KEY-COUNT [LIMIT limit] [ASC | DESC]`
-pub(super) fn stats(info: &dyn ClusterInfo, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn stats(info: &dyn ClusterInfo, mode: Mode, request: &Request) -> Result<Plan, CommandError> {
     let (within, (order, limit)) = match (request.argument(2), request.len()) {
         (form, 5) if is(form, "SLOTSRANGE") => (
             cluster::slot(request.argument(3))?..=cluster::slot(request.argument(4))?,
@@ -155,7 +156,7 @@ pub(super) fn stats(info: &dyn ClusterInfo, request: &Request) -> Result<Plan, C
     if within.is_empty() {
         return Err(CommandError::NotOffered("the first slot is greater than the last"));
     }
-    Ok(Plan::capturing(Command::CountSlots(own_slots(info, within)), move |reply, context| {
+    Ok(Plan::capturing(Command::CountSlots(own_slots(info, mode, within)), move |reply, context| {
         let mut counts = counts_of(reply);
         match order {
             Order::Slot => {}

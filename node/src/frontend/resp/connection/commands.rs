@@ -71,7 +71,7 @@ impl Connection<'_> {
         self.follow_swaps();
         self.order.follow_setting(self.frontend, &mut self.pipeline);
         let wrong_passwords = self.wrong_passwords;
-        let mut received = usize::from(self.redirect(now));
+        let mut received = usize::from(self.begin_redirects(now));
         self.paused = false;
         if !self.input.bytes.is_empty() {
             self.input.note_capacity();

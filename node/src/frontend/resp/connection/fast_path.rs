@@ -116,6 +116,10 @@ impl<'a> Connection<'a> {
             }
             let short = Short::find(&self.input.bytes);
             let served = match &short {
+                _ if self.checks_slots && !short.as_ref().is_some_and(Short::has_one_key) => None,
+                Some(short) if self.checks_slots && self.redirect_short(short, fast.now) => {
+                    Some((short.row.head, 1))
+                }
                 Some(short) if let Some(lookup) = short.lookup() => {
                     self.look_up(short, lookup, fast).map(|()| (short.row.head, 1))
                 }

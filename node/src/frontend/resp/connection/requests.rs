@@ -5,14 +5,8 @@ use crate::frontend::resp::{
     command::{self, CommandError, Prepared},
     push::monitor,
     transaction::Phase,
-    wire::{
-        parser::Parsed,
-        quick::{Lookup, Short},
-        request::Request,
-        writer::Writer,
-    },
+    wire::{parser::Parsed, quick::Short, request::Request},
 };
-use bytes::Buf as _;
 use shoal_proto::types::UnixMillis;
 
 impl Connection<'_> {
@@ -25,6 +19,8 @@ impl Connection<'_> {
         if self.session.transaction != Phase::None {
             return self.next_of_transaction(now);
         }
+        // The fast path has checked its slot.
+        let is_checked = self.checks_slots && short.as_ref().is_some_and(Short::has_one_key);
         let parsed = match short {
             Some(short) => Ok(short.take(&mut self.input.bytes)).inspect(|request| self.measure(request)),
             None => self.parse()?,
@@ -33,6 +29,9 @@ impl Connection<'_> {
         Some(match parsed {
             Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
                 .map_or_else(Prepared::Refused, |()| self.prepare(request, now)),
+            Ok(request) if !is_checked && let Some(moved) = self.redirect_request(&request, now) => {
+                Prepared::Refused(moved)
+            }
             Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
             Ok(request) => self.prepare(request, now),
             Err(error) => Prepared::Refused(error),
@@ -104,35 +103,6 @@ impl Connection<'_> {
         }
     }
 
-    /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
-    pub(super) fn redirect(&mut self, now: UnixMillis) -> bool {
-        if !self.watch.is_on(&self.frontend.redirects)
-            || self.input.parser.is_within()
-            || self.waiting.is_some()
-        {
-            return false;
-        }
-        let (frontend, session) = (self.frontend, &mut self.session);
-        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.may_be_redirected();
-        let Some((key, end)) =
-            Short::find(&self.input.bytes).filter(is_get).map(|get| (get.word(1), get.end))
-        else {
-            return false;
-        };
-        let is_answered =
-            self.pipeline.is_empty() && self.outbox.output.is_empty() && !self.outbox.has_kept();
-        // A client that follows the redirect would leave its `WATCH` behind.
-        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.bytes.len();
-        let slot = frontend.info.key_slot(&self.input.bytes[key]);
-        let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
-        if let Some(address) = &elsewhere {
-            self.input.bytes.advance(end);
-            session.command = "GET";
-            Writer::new(&mut self.outbox.output, session.protocol).error(&format!("MOVED {slot} {address}"));
-        }
-        elsewhere.is_some()
-    }
-
     /// Prepares the next request between `MULTI` and `EXEC`, or the next queued one while they run.
     #[cold]
     fn next_of_transaction(&mut self, now: UnixMillis) -> Option<Prepared> {
@@ -162,6 +132,9 @@ impl Connection<'_> {
         let parsed = self.parse()?;
         self.session.begin_within();
         Some(match parsed {
+            Ok(request) if let Some(moved) = self.redirect_request(&request, now) => {
+                self.prepare_within(Err(moved), now)
+            }
             Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
             parsed => self.prepare_within(parsed, now),
         })

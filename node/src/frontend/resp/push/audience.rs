@@ -48,6 +48,7 @@ impl Audience for Listeners {
     fn answer(&self, peer: &NodeId, request: &Request) -> Option<Reply> {
         Some(match request {
             Request::GetStanding(_) => Reply::GetStanding(self.failover.as_ref()?.standing()),
+            Request::IsAboutToStop(_) => Reply::IsAboutToStop(self.failover.as_ref()?.is_about_to_stop()),
             Request::SetSubscribers(call) => {
                 Reply::SetSubscribers(self.elsewhere.hear(peer, call, Instant::now()))
             }

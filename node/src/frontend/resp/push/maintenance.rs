@@ -53,7 +53,7 @@ pub(in crate::frontend::resp) fn moving(
 ) -> Option<Bytes> {
     let wanted = session.notifications.filter(|asked| can_move(session, *asked))?.endpoint_type;
     let address = |target: &'_ Target| match session.mode {
-        Mode::Cluster => target.resp.clone(),
+        Mode::Cluster | Mode::ClusterOnly => target.resp.clone(),
         Mode::Standalone => target.standalone.clone(),
     };
     let suits = |address: String| {
@@ -92,9 +92,10 @@ fn is_node_redis(session: &Session) -> bool {
     session.library.starts_with(b"node-redis")
 }
 
-/// Whether the client may be a cluster client of node-redis. Other libraries need no such push, or ignore it.
-pub(in crate::frontend::resp) fn needs_migrated(session: &Session) -> bool {
-    session.mode == Mode::Cluster && is_node_redis(session)
+/// Whether the client may be told of slots that have moved on the port with this `mode`. A library that does not know the push
+/// would show it to a subscriber as a message.
+pub(in crate::frontend::resp) fn takes_migrated(session: &Session, mode: Mode) -> bool {
+    session.mode == mode && session.subscriptions.is_none() && !session.monitors
 }
 
 /// `SMIGRATED id [[from to slots] ...]`

@@ -3,7 +3,7 @@
 //! It goes on dialling a dead node until another answers `MOVED`, and sends no other node the dead one's keys. So it is known by
 //! having read only this node's keys.
 
-use super::Map;
+use super::map::Map;
 use crate::frontend::resp::session::{Mode, Session};
 use std::{collections::BTreeSet, sync::Arc};
 

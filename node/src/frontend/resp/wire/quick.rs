@@ -117,7 +117,7 @@ impl Short {
     }
 
     #[inline]
-    fn has_one_key(&self) -> bool {
+    pub(in crate::frontend::resp) fn has_one_key(&self) -> bool {
         matches!(self.row.keys, Keys { first: 1, last: 1, movable: None, .. })
     }
 

@@ -1,24 +1,12 @@
 use super::*;
-use crate::frontend::resp::testing::ThreeNodes;
+use crate::frontend::resp::{
+    redirects::testing::{map, without_third},
+    testing::ThreeNodes,
+};
 use bytes::Bytes;
 use shoal_membership::ring;
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
-
-/// Of so many nodes that share the slots evenly.
-fn map(nodes: usize) -> Map {
-    let place = |slot| slot * nodes / SLOTS;
-    let first = |number| First {
-        node: NodeId::new(&format!("n{number}")).unwrap(),
-        address: format!("host:{number}"),
-        slots: (0..SLOTS).filter(|slot| place(*slot) == number).count(),
-    };
-    Map {
-        nodes: (0..nodes).map(first).collect(),
-        places: (0..SLOTS).map(|slot| place(slot) as u16).collect(),
-        has_majority: true,
-    }
-}
 
 fn watch(nodes: usize) -> Watch {
     Watch { map: Some(Arc::new(map(nodes))), ..Watch::default() }
@@ -111,14 +99,6 @@ fn only_who_follows_is_redirected_and_only_by_a_read_that_came_alone() {
     assert!(stale().all(|slot| watch.redirect(&Redirects::default(), &client, slot, false, NOW).is_none()));
 }
 
-/// What is left of three nodes when the second has taken over from the third.
-fn without_third() -> Map {
-    let mut map = map(3);
-    map.nodes[1].slots += map.nodes.pop().unwrap().slots;
-    map.places.iter_mut().for_each(|place| *place = 1.min(*place));
-    map
-}
-
 #[test]
 fn moves_name_the_slots_that_have_another_first_node() {
     let (before, after) = (map(3), without_third());
@@ -151,7 +131,7 @@ fn connections_are_watched_anew_when_nodes_have_come_or_gone() {
     let (redirects, mut watch) = (Redirects::default(), Watch::default());
     assert!(!watch.is_on(&redirects));
     for _ in 0..2 {
-        redirects.update(Arc::new(Map::of(&ThreeNodes).unwrap()));
+        redirects.update(Arc::new(Map::of(&ThreeNodes, Mode::Cluster).unwrap()));
         assert!(watch.is_on(&redirects));
         assert_eq!(watch.map.take().unwrap().nodes[1].address, "127.0.0.1:2");
         assert!(!watch.is_on(&redirects));

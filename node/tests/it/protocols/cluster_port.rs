@@ -1,0 +1,112 @@
+//! The port that only clients in cluster mode use.
+
+use crate::support::{
+    cluster::{TestCluster, eventually},
+    ports::free_addresses,
+    raw::{Raw, command},
+};
+use shoal_membership::ring;
+use std::net::SocketAddr;
+
+/// Three nodes, and the addresses of their cluster ports. That of the last node is its RESP port.
+async fn start() -> (TestCluster, [SocketAddr; 3]) {
+    let mut cluster = TestCluster::prepare(3, |_| {});
+    let addresses = [free_addresses().resp, free_addresses().resp, cluster.resp(2)];
+    for (node, address) in addresses.iter().enumerate() {
+        cluster.nodes[node].options.failover.cluster_port = Some(address.port());
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    (cluster, addresses)
+}
+
+/// Keys whose home is this node.
+fn keys_of(cluster: &TestCluster, node: usize) -> impl Iterator<Item = String> + use<> {
+    let (ranges, port) = (cluster.info(0).slot_ranges(), cluster.resp(node).port());
+    (0..).map(|n| format!("user:{n}")).filter(move |key| {
+        let slot = ring::slot(key.as_bytes());
+        ranges.iter().any(|range| (range.start..=range.end).contains(&slot) && range.owners[0].port == port)
+    })
+}
+
+fn moved(key: &str, to: SocketAddr) -> String {
+    format!("-MOVED {} {to}", ring::slot(key.as_bytes()))
+}
+
+/// Sends the lines together, with `key` in the place of `KEY`. Each has an answer of one line.
+async fn pipeline(client: &mut Raw, lines: &[&str], key: &str) -> Vec<String> {
+    let request =
+        |line: &&str| command(&Vec::from_iter(line.replace("KEY", key).split(' ').map(str::as_bytes)));
+    client.send(&Vec::from_iter(lines.iter().flat_map(request))).await;
+    let mut answers = Vec::new();
+    for _ in lines {
+        answers.push(client.line().await);
+    }
+    answers
+}
+
+/// Waits until the first node redirects a key of the second, on a connection that it then returns.
+async fn redirected(cluster: &TestCluster, addresses: [SocketAddr; 3], line: &str) -> (Raw, String) {
+    let (mut client, mut keys, mut key) =
+        (Raw::connect(addresses[0]).await, keys_of(cluster, 1), String::new());
+    eventually(line, async || {
+        key = keys.next().unwrap();
+        pipeline(&mut client, &[line], &key).await == [moved(&key, addresses[1])]
+    })
+    .await;
+    (client, key)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_of_any_kind_are_redirected_and_none_overtakes_them() {
+    let (cluster, addresses) = start().await;
+    for line in
+        ["HLEN KEY", "SET KEY v", "EVAL return(1) 1 KEY", "DEL KEY {KEY}a", "SADD KEY 1 2 3 4 5 6 7 8 9"]
+    {
+        let (mut client, key) = redirected(&cluster, addresses, line).await;
+        let lines = ["SET KEY v", "PING", "MGET KEY", "MULTI", "INCR KEY", "EXEC"];
+        let (answers, moved) = (pipeline(&mut client, &lines, &key).await, moved(&key, addresses[1]));
+        assert_eq!(answers[..5], [&moved, "+PONG", &moved, "+OK", &moved], "{line}");
+        assert!(answers[5].starts_with("-EXECABORT"), "{answers:?}");
+        let mut plain = Raw::connect(cluster.resp(0)).await;
+        assert_eq!(pipeline(&mut plain, &["EXISTS KEY"], &key).await, [":0"], "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_port_names_the_ports_of_its_own_kind() {
+    let (cluster, addresses) = start().await;
+    for (asked, named) in
+        [(addresses[0], addresses), (cluster.resp(0), [0, 1, 2].map(|node| cluster.resp(node)))]
+    {
+        for subcommand in ["SLOTS", "SHARDS", "NODES"] {
+            let mut client = Raw::connect(asked).await;
+            client.send(format!("CLUSTER {subcommand}\r\nQUIT\r\n").as_bytes()).await;
+            let answer = client.rest().await;
+            let names = |it: &SocketAddr| {
+                ["\r\n", "@"].iter().any(|end| answer.contains(&format!(":{}{end}", it.port())))
+            };
+            assert!(named.iter().all(names), "{subcommand}: {answer}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_connection_hears_of_a_death() {
+    let (mut cluster, addresses) = start().await;
+    redirected(&cluster, addresses, "GET KEY").await;
+    let key = keys_of(&cluster, 0).next().unwrap();
+    let mut client = Raw::connect(addresses[0]).await;
+    assert_eq!(pipeline(&mut client, &["HLEN KEY"], &key).await, [":0"]);
+    let mut notified = Raw::connect(addresses[0]).await;
+    notified.send(b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON\r\n").await;
+    notified.until("+OK").await;
+
+    cluster.kill_node(2).await;
+    let told = [":0".into(), moved(&key, addresses[0])];
+    eventually("a read is redirected", async || pipeline(&mut client, &["HLEN KEY"; 2], &key).await == told)
+        .await;
+    assert_eq!(pipeline(&mut client, &["HLEN KEY"], &key).await, [":0"]);
+    notified.until("SMIGRATED").await;
+    notified.until(&addresses[2].to_string()).await;
+}
