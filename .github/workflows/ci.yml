@@ -22,6 +22,11 @@ env:
 jobs:
   test:
     if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        # Together they are all steps of `.ci/run`.
+        group: [style, suite, simulation, foreign]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -34,7 +39,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - name: Let tests make network namespaces
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.group }}
 
   timelines:
     if: github.event_name != 'schedule'

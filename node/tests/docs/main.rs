@@ -132,7 +132,7 @@ async fn the_tests_of_ci_are_those_of_the_readme() {
     let expected = "cargo test --workspace --no-fail-fast -- --include-ignored";
     assert_eq!(sandbox.done_elsewhere(), [expected], "{}", ran.printed);
     let steps = std::fs::read_to_string(ci).unwrap();
-    assert!(steps.lines().any(|line| line.starts_with("step ") && line.ends_with(" tests")));
+    assert!(steps.lines().any(|line| line.trim_start().starts_with("step ") && line.ends_with(" tests")));
     assert!(DONE_ELSEWHERE.iter().any(|(command, _)| *command == "test --workspace"));
 }
 
