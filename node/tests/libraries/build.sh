@@ -55,5 +55,6 @@ if [[ ${1:-} == --examples ]]; then
 else
     build_java &
     build_go "$HERE/go" applications
+    build_go "$HERE/go/reader" reader
 fi
 wait $!
