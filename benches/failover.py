@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What ioredis in cluster mode notices when a server dies: at three nodes of Shoal, and at three primaries with a replica each.
+"""What ioredis in cluster mode notices when a server dies: at three nodes' cluster ports, and at three primaries with a replica each.
 
     cargo build --profile dist --bin shoal && benches/failover.py
 
@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from lib.harness.nodes import Machine, Server, addresses
+from lib.harness.nodes import LOOPBACK, Machine, Server, addresses, whole
 from lib.harness.wait import wait_for
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -26,6 +26,16 @@ PEER, TIMEOUTS = os.environ.get("PEER", "redis-server"), os.environ.get("TIMEOUT
 RUNS, SIGNAL = int(os.environ.get("RUNS", "3")), signal.Signals["SIG" + os.environ.get("SIGNAL", "KILL")]
 # Seconds until the server dies, and after that.
 DEATH, AFTER = 5, int(os.environ.get("AFTER", "35"))
+# Among the ten ports of a node.
+CLUSTER_PORT = 4
+
+
+def nodes(machine: Machine) -> list[Server]:
+    def start(number: int) -> Server:
+        flags = [f"--snapshot-dir={machine.home(number)}", f"--cluster-port={machine.ports[number] + CLUSTER_PORT}"]
+        return machine.node(number, 0, machine.seeds(range(3)), *flags, threads=2)
+
+    return whole([start(number) for number in range(3)])
 
 
 def peers(machine: Machine, timeout: str) -> list[Server]:
@@ -42,8 +52,9 @@ def peers(machine: Machine, timeout: str) -> list[Server]:
     return servers
 
 
-def watch_death(name: str, servers: Sequence[Server]) -> None:
-    client = [str(ROOT / "benches/lib/ioredis_client.js"), f"--node={addresses(servers, 'resp')}", "--keys=10000"]
+def watch_death(name: str, servers: Sequence[Server], port_offset: int = 0) -> None:
+    seeds = ",".join(f"{LOOPBACK}:{server.port + port_offset}" for server in servers)
+    client = [str(ROOT / "benches/lib/ioredis_client.js"), f"--node={seeds}", "--keys=10000"]
     environment = {**os.environ, "NODE_PATH": str(ROOT / "target/clients/node_modules")}
     subprocess.run([*client, "--read-ratio=0", "--rate=5000", "--duration=6"], env=environment, check=True, capture_output=True)
     client += ["--rate=1000", f"--duration={DEATH + AFTER}"]
@@ -60,7 +71,7 @@ def main() -> None:
     subprocess.run([ROOT / "node/tests/clients/install.sh", "ioredis cluster"], check=True)
     for _ in range(RUNS):
         with ExitStack() as stack:
-            watch_death("Shoal", Machine(stack).three(0, threads=2))
+            watch_death("Shoal", nodes(Machine(stack)), CLUSTER_PORT)
         for timeout in TIMEOUTS:
             with ExitStack() as stack:
                 watch_death(f"{Path(PEER).name}, timeout {timeout} ms", peers(Machine(stack), timeout))
