@@ -12,7 +12,7 @@ from lib.harness.wait import wait_for
 # The processes that fail together.
 Host = list[Server]
 # Among the ten ports of a node.
-SENTINEL, STANDALONE = 4, 5
+SENTINEL, STANDALONE, CLUSTER = 4, 5, 6
 # Redis suspects a silent server as soon as Shoal's sentinels do.
 DOWN_AFTER_MS = 1700
 # With these, a replica is soon fit to take over.
@@ -53,16 +53,16 @@ class Shoal(Deployment):
         def serve(number: int) -> Server:
             port = machine.ports[number]
             ports = [f"--sentinel={LOOPBACK}:{port + SENTINEL}", f"--standalone={LOOPBACK}:{port + STANDALONE}"]
-            return machine.serve(number, machine.seeds(range(3)), "--threads=1", "--vnodes=64", "--cluster-strict=true", *ports)
+            ports += [f"--cluster-port={port + CLUSTER}"]
+            return machine.serve(number, machine.seeds(range(3)), "--threads=1", "--vnodes=64", *ports)
 
         self.mode, self.nodes = mode, whole([serve(number) for number in range(3)])
         self.hosts = [[node] for node in self.nodes]
         if mode == "gateway":
             self.addresses = f"{LOOPBACK}:{serve(3).ready().port + STANDALONE}"
-        elif mode == "sentinel":
-            self.addresses = ",".join(f"{LOOPBACK}:{node.port + SENTINEL}" for node in self.nodes)
         else:
-            self.addresses = addresses(self.nodes, "resp")
+            offset = SENTINEL if mode == "sentinel" else CLUSTER
+            self.addresses = ",".join(f"{LOOPBACK}:{node.port + offset}" for node in self.nodes)
 
     def master_port(self, key: str) -> int:
         port = self.nodes[0].port
