@@ -145,7 +145,7 @@ impl RuntimeConfig {
         self.values.cluster_strict.load(Relaxed) != 0
     }
 
-    /// Whether `PUBLISH` and `PUBSUB` count the subscribers of all nodes, in every database.
+    /// Whether `PUBLISH` and `PUBSUB` count the subscribers of all nodes on the main port, in every database.
     pub(crate) fn cluster_pubsub(&self) -> bool {
         self.values.cluster_pubsub.load(Relaxed) != 0
     }

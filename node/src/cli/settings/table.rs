@@ -156,7 +156,7 @@ settings! {
     client_memory: ByteSize = "256MiB", "SIZE" => clients.client_memory;
     /// Keyspace events that the whole cluster publishes, in Redis's letters, such as Egx [default: none]
     notify_keyspace_events: EventClasses = "", "LETTERS";
-    /// PUBLISH and PUBSUB count the subscribers of all nodes in every database, as in a single-slot one
+    /// PUBLISH and PUBSUB count the subscribers of all nodes on the RESP port too, as on the standalone port
     cluster_pubsub: bool = "false", "BOOL";
     /// The RESP port counts, lists and announces only the slots of this node, as a master of Redis Cluster does
     cluster_strict: bool = "false", "BOOL";

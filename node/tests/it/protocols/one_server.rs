@@ -7,8 +7,13 @@ use crate::{
     },
     protocols::databases::{ask, check},
     security::users::refused,
-    support::{cluster::eventually, raw::Raw},
+    support::{
+        cluster::{TestCluster, connect, eventually, for_edits},
+        ports::free,
+        raw::Raw,
+    },
 };
+use shoal_node::config::Endpoint;
 
 /// The digests of `return(1)` and `return(2)`.
 fn digests() -> [String; 2] {
@@ -78,6 +83,40 @@ async fn subscribers_of_all_nodes_count_in_a_single_slot_database_or_by_a_settin
             assert_eq!(reply(&mut subscribers[2]).await, message);
         }
     }
+}
+
+/// Sentinel sends two hosts to different nodes, and Redisson waits for as many answers as `PUBLISH` has counted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_standalone_port_counts_the_subscribers_of_all_nodes_as_they_come_and_go() {
+    let (mut cluster, ports) = (TestCluster::prepare(2, for_edits), [free(), free()]);
+    for (node, port) in ports.into_iter().enumerate() {
+        cluster.nodes[node].options.failover.standalone = Some(Endpoint::new(port, port.to_string()));
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    let (client, subscriber) = (&mut connect(ports[0]).await, &mut Raw::connect(ports[1]).await);
+    let counts = ["PUBLISH c m", "SPUBLISH s m", "PUBSUB NUMSUB c", "PUBSUB NUMPAT"];
+    for change in ["READWRITE", "READONLY", "CLIENT SETNAME cluster_client"] {
+        check(client, change, "OK").await;
+        pipeline(subscriber, "SUBSCRIBE c; PSUBSCRIBE other*; SSUBSCRIBE s").await;
+        for (line, count) in counts.into_iter().zip(["1", "1", "[c 1]", "1"]) {
+            check(client, line, count).await;
+        }
+        for message in ["message c m", "smessage s m"] {
+            assert_eq!(reply(subscriber).await, message);
+        }
+        pipeline(subscriber, "UNSUBSCRIBE c; PUNSUBSCRIBE other*; SUNSUBSCRIBE s").await;
+        for (line, count) in counts.into_iter().zip(["0", "0", "[c 0]", "0"]) {
+            check(client, line, count).await;
+        }
+    }
+    pipeline(subscriber, "SUBSCRIBE c").await;
+    let publisher = &mut Raw::connect(ports[0]).await;
+    eventually("pipelined messages count it, too", async || {
+        publisher.send(b"PUBLISH c m\r\nPUBLISH c m\r\n").await;
+        [publisher.line().await, publisher.line().await] == [":1"; 2]
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,12 +4,18 @@ use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{
     auth::Identity,
     frontend::resp::{
-        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, questions, session::Session,
-        transaction::Phase, wire::request::Request,
+        RespFrontend,
+        plan::answer::Answer,
+        push::subscriptions::Kind,
+        questions,
+        session::{Mode, Session},
+        transaction::Phase,
+        wire::request::Request,
     },
     limits,
 };
 use bytes::Bytes;
+use shoal_commands::effect::Subscribers as _;
 use shoal_commands::{
     acl::key_of_channel,
     table::flags::{FOR_SUBSCRIBERS, PUBSUB},
@@ -42,12 +48,26 @@ pub(super) fn publish(
     kind: MessageKind,
 ) -> Result<(), CommandError> {
     let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
-    context.writer.integer(context.frontend.publish(&message) as i64);
+    let (frontend, counts_all) = (context.frontend, context.session.mode == Mode::Standalone);
+    let reported = frontend.bus.as_ref().filter(|_| counts_all).map(|bus| bus.receivers(&message));
+    let here = frontend.publish(&message) as u64;
+    context.writer.integer(reported.unwrap_or(here) as i64);
     Ok(())
 }
 
-/// Whether counts cover the whole cluster. A cluster client adds up those of all nodes.
+/// Whether counts cover the whole cluster. A client of the standalone port knows of no other node.
 pub(super) fn counts_cluster(frontend: &RespFrontend, session: &Session) -> bool {
+    session.mode == Mode::Standalone || wants_exact_counts(frontend, session)
+}
+
+/// Whether `PUBLISH` asks the other nodes for their subscribers. Redisson waits for as many answers as it has counted. In a pipeline,
+/// a round trip for each message would be forty times slower, so the counts that the nodes have reported must do.
+pub(super) fn asks_others(frontend: &RespFrontend, session: &Session) -> bool {
+    (session.mode == Mode::Standalone && !session.is_pipelined) || wants_exact_counts(frontend, session)
+}
+
+/// A cluster client adds up the counts of all nodes.
+fn wants_exact_counts(frontend: &RespFrontend, session: &Session) -> bool {
     (session.is_single_slot || frontend.live.cluster_pubsub())
         && !is_cluster_client(frontend, session)
         && !session.reads_replicas
