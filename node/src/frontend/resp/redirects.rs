@@ -39,6 +39,8 @@ const LOOKS_AT_MAP: u64 = limits::FRESH_STREAM.as_secs() + 2;
 pub(super) struct Redirects {
     on_resp_port: Newest,
     on_cluster_port: Newest,
+    /// When the map of the cluster port last changed, in milliseconds.
+    changed_at: AtomicU64,
     /// Redirects for the newest map of the RESP port.
     told: AtomicU64,
     /// Hosts from which this node was asked who owns which slots. Held for an instant.
@@ -82,7 +84,10 @@ impl RespFrontend {
     fn renew_map(&self, mode: Mode, is_news_anyway: bool, announced: &mut Option<Arc<Map>>) {
         let Some(map) = Map::of(&*self.info, mode).map(Arc::new) else { return };
         if mode == Mode::ClusterOnly {
-            self.redirects.on_cluster_port.set(map.clone());
+            if self.redirects.on_cluster_port.get().as_ref() != Some(&map) {
+                self.redirects.changed_at.store(self.backend.now().0, Relaxed);
+                self.redirects.on_cluster_port.set(map.clone());
+            }
         } else if map.is_ready() && (is_news_anyway || self.redirects.differs(&map)) {
             self.redirects.update(map.clone());
         }

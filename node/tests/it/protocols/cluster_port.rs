@@ -64,7 +64,7 @@ async fn commands_of_any_kind_are_redirected_and_none_overtakes_them() {
         ["HLEN KEY", "SET KEY v", "EVAL return(1) 1 KEY", "DEL KEY {KEY}a", "SADD KEY 1 2 3 4 5 6 7 8 9"]
     {
         let (mut client, key) = redirected(&cluster, addresses, line).await;
-        let lines = ["SET KEY v", "PING", "MGET KEY", "MULTI", "INCR KEY", "EXEC"];
+        let lines = ["SET KEY w", "PING", "MGET KEY", "MULTI", "INCR KEY", "EXEC"];
         let (answers, moved) = (pipeline(&mut client, &lines, &key).await, moved(&key, addresses[1]));
         assert_eq!(answers[..5], [&moved, "+PONG", &moved, "+OK", &moved], "{line}");
         assert!(answers[5].starts_with("-EXECABORT"), "{answers:?}");
@@ -89,6 +89,17 @@ async fn each_port_names_the_ports_of_its_own_kind() {
             assert!(named.iter().all(names), "{subcommand}: {answer}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_client_without_a_name_is_told_of_replicas() {
+    let (_cluster, addresses) = start().await;
+    let mut client = Raw::connect(addresses[0]).await;
+    client.send(b"CLUSTER SLOTS\r\nCLIENT SETINFO LIB-NAME jedis\r\nCLUSTER SLOTS\r\n").await;
+    // A range has its first slot, its last slot, and its owners.
+    assert_eq!([client.line().await, client.line().await][1], "*4");
+    client.until("+OK").await;
+    assert_eq!([client.line().await, client.line().await][1], "*3");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

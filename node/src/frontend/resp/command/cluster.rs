@@ -8,7 +8,7 @@ use crate::{
         Command, Reply,
         resp::{
             plan::{Plan, answer::Answer},
-            session::Mode,
+            session::{Mode, Session},
             wire::{request::Request, writer::Writer},
         },
     },
@@ -57,7 +57,7 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
     let owners =
         if super::slots::takes_no_replicas(context.frontend, context.session) { 1 } else { usize::MAX };
     match (request.subcommand(), request.len()) {
-        ("SLOTS", 2) => slots(info, mode, owners, writer),
+        ("SLOTS", 2) => slots(told_slots(info, context.session, owners), writer),
         ("SHARDS", 2) => shards(info, mode, owners, writer),
         ("NODES", 2) => writer.text(&nodes(info, mode)),
         ("INFO", 2) => writer.text(&summary(info)),
@@ -137,10 +137,21 @@ fn told(mut ranges: Vec<SlotRange>, live: &BTreeSet<NodeId>) -> Vec<SlotRange> {
     ranges
 }
 
+/// The ranges of `CLUSTER SLOTS`, with at most so many owners.
+fn told_slots(info: &dyn ClusterInfo, session: &Session, most_owners: usize) -> Vec<SlotRange> {
+    let mut ranges = told_ranges(info, session.mode);
+    for range in &mut ranges {
+        range.owners.truncate(most_owners);
+        // phpredis gives no name. It crashes if a master without a replica redirects it to a new node, so each is its own replica.
+        if session.mode == Mode::ClusterOnly && session.library.is_empty() {
+            range.owners.extend_from_within(..);
+        }
+    }
+    ranges
+}
+
 /// Clients take the first owner of a range for its master, and expect to reach all of them.
-fn slots(info: &dyn ClusterInfo, mode: Mode, most_owners: usize, writer: &mut Writer<'_>) {
-    let mut ranges = told_ranges(info, mode);
-    ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
+fn slots(ranges: Vec<SlotRange>, writer: &mut Writer<'_>) {
     writer.array(ranges.len());
     for range in &ranges {
         writer.array(2 + range.owners.len());

@@ -15,6 +15,7 @@ use crate::frontend::resp::{
 use bytes::Buf as _;
 use shoal_commands::table::Command;
 use shoal_proto::types::UnixMillis;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 impl Connection<'_> {
     /// Begins a turn. Returns whether it has answered the first request.
@@ -31,7 +32,9 @@ impl Connection<'_> {
     /// Redirects a request with one key at the front of the input. It leaves its `MOVED` waiting.
     pub(super) fn redirect_short(&mut self, short: &Short, now: UnixMillis) -> bool {
         let slot = self.frontend.info.key_slot(&self.input.bytes[short.word(1)]);
-        let Some(moved) = self.moved(short.row, slot, short.end == self.input.bytes.len(), now) else {
+        let hash = if self.follower.is_astray(slot) { xxh3_64(&self.input.bytes[..short.end]) } else { 0 };
+        let Some(moved) = self.moved(short.row, (slot, hash), short.end == self.input.bytes.len(), now)
+        else {
             return false;
         };
         self.input.bytes.advance(short.end);
@@ -46,16 +49,24 @@ impl Connection<'_> {
         let (arguments, info) = (request.to_vec(), &self.frontend.info);
         let mut slots = row.keys_in(&arguments).map(|key| info.key_slot(key));
         let slot = slots.next().filter(|first| slots.all(|slot| slot == *first))?;
-        self.moved(row, slot, self.input.bytes.is_empty(), now)
+        let hashed = arguments.iter().filter(|_| self.follower.is_astray(slot));
+        let hash = hashed.fold(0, |seed, argument| xxh3_64_with_seed(argument, seed));
+        self.moved(row, (slot, hash), self.input.bytes.is_empty(), now)
     }
 
-    fn moved(&mut self, row: &Command, slot: u16, is_last: bool, now: UnixMillis) -> Option<CommandError> {
+    fn moved(
+        &mut self,
+        row: &Command,
+        (slot, hash): (u16, u64),
+        is_last: bool,
+        now: UnixMillis,
+    ) -> Option<CommandError> {
         let session = &mut self.session;
         if session.identity.is_none() || session.replies != Replies::On || session.is_single_slot {
             return None;
         }
-        let is_read = !row.may_write() && session.transaction == Phase::None;
-        let command = Keyed { slot, is_read, is_last, is_watching: self.transaction.is_watching() };
+        let is_in_transaction = session.transaction != Phase::None || self.transaction.is_watching();
+        let command = Keyed { slot, hash, is_read: !row.may_write(), is_last, is_in_transaction };
         let address = self.follower.redirect(command, now)?.to_owned();
         session.command = row.head;
         Some(CommandError::Moved { slot, address })

@@ -1,34 +1,46 @@
 //! Decides which commands of a connection to the cluster port are redirected.
 //!
 //! A command for another node shows that its client has an old map. Its slot then *moves*: that command and all further ones of the
-//! slot get `MOVED`, as in Redis. If a later one ran here, it would overtake the one that the client repeats. Only a few slots move
-//! each second, and the commands of the others are served.
+//! slot get `MOVED`, as in Redis. If a later one ran here, it would overtake the one that the client repeats. At first only a few
+//! slots move, because most clients then ask for the map. phpredis learns one slot at a time, so later each lone command moves its slot.
+//!
+//! Jedis and the PHP libraries fail a pipeline that gets `MOVED`. So pipelines move only a few slots, and only if no lone command has
+//! renewed the map meanwhile. Transactions move none.
 //!
 //! A client sends the keys of a dead node to no other one. So one read of this node's own keys gets a `MOVED` that names this node.
 //! It is never a write: its repeat comes over this connection, so that later commands cannot be kept behind it.
 
-use super::{Redirects, map::Map};
+use super::{
+    Redirects,
+    map::{Map, SLOTS},
+};
 use shoal_proto::types::UnixMillis;
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+/// No slot moves by a newer map. The other node may still have the old one, and would send the command back.
+const SPREAD_MILLIS: u64 = 1_000;
 /// The time after a slot has moved before the next one does. redis-py asks for the map after its fifth `MOVED`.
 const PAUSE_MILLIS: u64 = 200;
+/// A client that still sends commands astray after so long has not asked for the map.
+const PATIENCE_MILLIS: u64 = 2_000;
+/// How many slots its pipelines move then.
+const PIPELINED_MOVES: u32 = 6;
 /// After so many commands, a connection without an old map is left alone for a pause.
 const LOOKS: u32 = 32;
-/// How long after the last `MOVED` its client may still have sent commands that it would overtake.
-const MOVED_MILLIS: u64 = 10_000;
-/// Slots that have moved for one connection, at most. A client that has not asked for the map by then never will.
-const MOVED_SLOTS: usize = 256;
+/// After so long without a command for another node, the client has a new map, and has repeated all that was redirected.
+const CALM_MILLIS: u64 = 10_000;
 
 /// A command with keys.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::frontend::resp) struct Keyed {
     pub(in crate::frontend::resp) slot: u16,
+    /// Of all its arguments. It matters only if the command [is astray](Follower::is_astray).
+    pub(in crate::frontend::resp) hash: u64,
     pub(in crate::frontend::resp) is_read: bool,
     /// Nothing has arrived behind it.
     pub(in crate::frontend::resp) is_last: bool,
-    /// A client that followed a redirect would leave its `WATCH` behind.
-    pub(in crate::frontend::resp) is_watching: bool,
+    /// It follows `MULTI` or `WATCH`.
+    pub(in crate::frontend::resp) is_in_transaction: bool,
 }
 
 /// What one connection has sent, and has been told.
@@ -40,14 +52,31 @@ pub(in crate::frontend::resp) struct Follower {
     map: Option<Arc<Map>>,
     /// The last such map.
     known: Option<Arc<Map>>,
+    /// From then on, the other nodes have it too.
+    spread_at: UnixMillis,
     /// A node has gone, and the client has had no `MOVED` of its own for that.
     has_missed_death: bool,
+    /// The last command had another one behind it.
+    follows_other: bool,
     /// A write is among the commands that have arrived together. ioredis would repeat none of them.
     follows_write: bool,
-    moved: BTreeSet<u16>,
-    moved_until: UnixMillis,
+    strays: Option<Box<Strays>>,
     looks: u32,
     rests_until: UnixMillis,
+}
+
+/// The commands for other nodes, while a connection keeps sending some.
+#[derive(Debug)]
+struct Strays {
+    /// The first one since the nodes have changed.
+    since: Option<UnixMillis>,
+    last: UnixMillis,
+    next_move: UnixMillis,
+    pipelined_moves: u32,
+    /// A bit for each slot.
+    moved: [u64; SLOTS / 64],
+    /// The hash of the last one, if it came alone and was redirected.
+    redirected: Option<u64>,
 }
 
 impl Follower {
@@ -58,45 +87,82 @@ impl Follower {
         if number != self.number {
             self.number = number;
             self.meet(redirects.on_cluster_port.get().filter(|map| !map.is_of_minority));
+            self.spread_at = UnixMillis(redirects.changed_at.load(Relaxed) + SPREAD_MILLIS);
         }
-        if !self.moved.is_empty() && now >= self.moved_until {
-            self.moved.clear();
-        }
-        self.map.is_some() && (self.has_missed_death || !self.moved.is_empty() || now >= self.rests_until)
+        self.strays.take_if(|strays| now.0 >= strays.last.0 + CALM_MILLIS);
+        self.map.is_some() && (self.has_missed_death || self.strays.is_some() || now >= self.rests_until)
     }
 
     fn meet(&mut self, map: Option<Arc<Map>>) {
-        if let Some(map) = &map {
-            self.has_missed_death |= self.known.replace(map.clone()).is_some_and(|it| !map.has_all_of(&it));
-            self.moved.retain(|slot| !map.is_own(*slot));
+        if let Some(map) = &map
+            && let Some(known) = self.known.replace(map.clone())
+        {
+            self.has_missed_death |= !map.has_all_of(&known);
+            if let Some(strays) = self.strays.as_mut().filter(|_| !map.has_same_nodes(&known)) {
+                (strays.since, strays.pipelined_moves) = (None, 0);
+            }
         }
         self.map = map;
     }
 
+    /// Whether a command for `slot` should have gone to another node.
+    pub(in crate::frontend::resp) fn is_astray(&self, slot: u16) -> bool {
+        self.map.as_ref().is_some_and(|map| !map.is_own(slot))
+    }
+
     /// Returns where the client must send `command`, unless it is served.
     pub(in crate::frontend::resp) fn redirect(&mut self, command: Keyed, now: UnixMillis) -> Option<&str> {
-        let Keyed { slot, is_read, is_last, is_watching } = command;
-        let (map, pause_end) = (self.map.as_ref()?, UnixMillis(now.0 + PAUSE_MILLIS));
-        let has_only_reads = is_read && !self.follows_write;
-        self.follows_write = !has_only_reads && !is_last;
+        let Keyed { slot, is_read, is_last, is_in_transaction, .. } = command;
+        let map = self.map.as_ref()?;
+        let is_alone = is_last && !self.follows_other && !is_in_transaction;
+        let has_only_reads = is_read && !self.follows_write && !is_in_transaction;
+        (self.follows_other, self.follows_write) = (!is_last, !has_only_reads && !is_last);
         let first = map.first(slot);
-        let may_move = now >= self.rests_until && first.is_ready && self.moved.len() < MOVED_SLOTS;
-        if !map.is_own(slot) && may_move && !is_watching && self.moved.insert(slot) {
-            self.rests_until = pause_end;
+        if !map.is_own(slot) {
+            let strays = self.strays.get_or_insert_with(|| Strays::new(now));
+            let is_ready = first.is_ready && now >= self.spread_at;
+            return strays.redirects(command, is_alone, is_ready, now).then_some(&first.address);
         }
-        if self.moved.contains(&slot) {
-            self.moved_until = UnixMillis(now.0 + MOVED_MILLIS);
-            return Some(&first.address);
-        }
-        if self.has_missed_death && map.is_own(slot) && has_only_reads && is_last && !is_watching {
+        if self.has_missed_death && has_only_reads && is_last {
             self.has_missed_death = false;
             return Some(&first.address);
         }
         self.looks += 1;
-        if self.looks >= LOOKS && is_last && self.moved.is_empty() {
-            (self.looks, self.rests_until) = (0, pause_end);
+        if self.looks >= LOOKS && is_last {
+            (self.looks, self.rests_until) = (0, UnixMillis(now.0 + PAUSE_MILLIS));
         }
         None
+    }
+}
+
+impl Strays {
+    fn new(now: UnixMillis) -> Box<Self> {
+        let moved = [0; SLOTS / 64];
+        Box::new(Self { since: None, last: now, next_move: now, pipelined_moves: 0, moved, redirected: None })
+    }
+
+    /// Whether `command` gets `MOVED`. Its slot begins to move only if the node for it `is_ready`.
+    fn redirects(&mut self, command: Keyed, is_alone: bool, is_ready: bool, now: UnixMillis) -> bool {
+        self.last = now;
+        // It has come back: its client cannot reach the other node, or that one has another map. go-redis gives up at the fourth
+        // `MOVED`, and phpredis never does.
+        if self.redirected.take().is_some_and(|hash| is_alone && hash == command.hash) {
+            return false;
+        }
+        let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS;
+        let may_move = match is_alone {
+            true => is_overdue || now >= self.next_move,
+            false => is_overdue && now >= self.next_move && self.pipelined_moves < PIPELINED_MOVES,
+        };
+        let (word, bit) = (&mut self.moved[usize::from(command.slot) / 64], 1 << (command.slot % 64));
+        if *word & bit == 0 && may_move && is_ready && !command.is_in_transaction {
+            *word |= bit;
+            self.next_move = UnixMillis(now.0 + PAUSE_MILLIS);
+            self.pipelined_moves += u32::from(!is_alone);
+        }
+        let has_moved = *word & bit != 0;
+        self.redirected = (has_moved && is_alone).then_some(command.hash);
+        has_moved
     }
 }
 
@@ -119,7 +185,7 @@ mod tests {
 
     impl Connection {
         fn of(map: Map) -> Self {
-            let mut connection = Self::default();
+            let mut connection = Self { now: SPREAD_MILLIS, ..Self::default() };
             connection.redirects.on_cluster_port.set(map.into());
             connection.follower.looks(&connection.redirects, UnixMillis(0));
             connection
@@ -138,7 +204,7 @@ mod tests {
     }
 
     fn read(slot: u16) -> Keyed {
-        Keyed { slot, is_read: true, is_last: true, is_watching: false }
+        Keyed { slot, hash: slot.into(), is_read: true, is_last: true, is_in_transaction: false }
     }
 
     fn write(slot: u16) -> Keyed {
@@ -148,22 +214,53 @@ mod tests {
     #[test]
     fn no_command_overtakes_one_of_its_slot_that_was_redirected() {
         let mut connection = Connection::of(map(3));
-        let told = connection.send(&[write(OWN), write(SECOND), write(THIRD), read(SECOND)]);
-        assert_eq!(told, [None, Some(1), None, Some(1)]);
+        let pipeline = [write(OWN), write(SECOND), write(THIRD), read(SECOND)];
+        assert_eq!(connection.send(&pipeline), [None; 4]);
+        connection.now += PATIENCE_MILLIS;
+        assert_eq!(connection.send(&pipeline), [None, Some(1), None, Some(1)]);
         connection.now += 5_000;
         connection.redirects.on_cluster_port.set(map(3).into());
-        let watched = Keyed { is_watching: true, ..write(SECOND) };
+        let watched = Keyed { is_in_transaction: true, ..write(SECOND) };
         assert_eq!(connection.send(&[write(THIRD), watched]), [Some(2), Some(1)]);
     }
 
     #[test]
-    fn an_old_map_costs_a_few_redirects_each_second() {
+    fn an_old_map_costs_a_few_redirects_until_it_is_clear_that_they_do_not_renew_it() {
         let mut connection = Connection::of(map(3));
         let told = (0..2_000).filter(|n| {
             connection.now += 1;
             connection.send(&[read(SECOND + n)])[0].is_some()
         });
         assert_eq!(told.count(), 10);
+        connection.now += 1;
+        assert!((0..100).all(|n| connection.send(&[read(THIRD + n)]) == [Some(2)]));
+    }
+
+    #[test]
+    fn no_slot_moves_by_a_map_that_other_nodes_may_lack() {
+        let mut connection = Connection::of(map(3));
+        connection.redirects.changed_at.store(connection.now, Relaxed);
+        connection.redirects.on_cluster_port.set(map(4).into());
+        assert_eq!(connection.send(&[read(SECOND)]), [None]);
+        connection.now += SPREAD_MILLIS;
+        assert_eq!(connection.send(&[read(SECOND)]), [Some(1)]);
+    }
+
+    #[test]
+    fn a_command_that_comes_back_is_served() {
+        let (mut connection, other) = (Connection::of(map(3)), Keyed { hash: 1, ..write(THIRD) });
+        let told = [read(THIRD), read(THIRD), read(THIRD), other].map(|it| connection.send(&[it])[0]);
+        assert_eq!(told, [Some(2), None, Some(2), Some(2)]);
+    }
+
+    #[test]
+    fn pipelines_that_do_not_follow_are_given_up() {
+        let mut connection = Connection::of(map(3));
+        let told = (0..4_000).filter(|n| {
+            connection.now += 20;
+            connection.send(&[read(SECOND + n), read(OWN)])[0].is_some()
+        });
+        assert_eq!(told.count(), PIPELINED_MOVES as usize);
     }
 
     #[test]
@@ -171,7 +268,7 @@ mod tests {
         let mut connection = Connection::of(map(3));
         let slot = |n: u64| if n % 101 == 100 { THIRD } else { OWN };
         assert!((0..50_000).any(|n| {
-            connection.now = n / 10;
+            connection.now = SPREAD_MILLIS + n / 10;
             connection.send(&[read(slot(n))])[0].is_some()
         }));
     }
@@ -180,9 +277,12 @@ mod tests {
     fn nobody_is_sent_to_a_node_that_rebuilds_or_away_from_a_watch() {
         let mut rebuilding = map(3);
         rebuilding.nodes[1].is_ready = false;
-        let watched = Keyed { is_watching: true, ..read(THIRD) };
-        let told = Connection::of(rebuilding).send(&[read(SECOND), watched, read(THIRD)]);
-        assert_eq!(told, [None, None, Some(2)]);
+        let watched = Keyed { is_in_transaction: true, ..read(THIRD) };
+        let mut connection = Connection::of(rebuilding);
+        assert_eq!(
+            [read(SECOND), watched, read(THIRD)].map(|it| connection.send(&[it])[0]),
+            [None, None, Some(2)]
+        );
     }
 
     #[test]

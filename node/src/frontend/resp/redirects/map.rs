@@ -16,7 +16,7 @@ use std::{
 pub(super) const SLOTS: usize = 16_384;
 
 /// The map of one port.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Map {
     /// This one, then the others.
     pub(super) nodes: Vec<First>,
@@ -27,7 +27,7 @@ pub(super) struct Map {
 }
 
 /// A node that comes first for some slots.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct First {
     pub(super) node: NodeId,
     /// Where its RESP frontend is.
