@@ -94,7 +94,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Unsettled tombstones take the memory of values on {{ $labels.instance }}"
+          summary: "Tombstones take the memory of values on {{ $labels.instance }}"
           description: >-
             The node slows writes above ONE down, or refuses them while an owner is absent. Bring absent members back, remove
             them, or add memory.

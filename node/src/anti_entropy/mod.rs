@@ -177,7 +177,7 @@ impl AntiEntropy {
             let bytes = stats.marker_bytes + stats.ghost_bytes;
             tracing::warn!(
                 bytes,
-                "unsettled tombstones take the memory of values: an owner is away, or writes come faster than they settle"
+                "tombstones take the memory of values: an owner is away, or writes come faster than the owners can agree on them"
             );
         }
         // The others may have left this node behind because only it can open links.

@@ -10,7 +10,7 @@ use super::{
 };
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{LocalStatus, NodeReport, NodeStatus, TierStats};
+use shoal_client::{LocalStatus, NodeReport, NodeStatus, Phase, TierStats};
 use shoal_membership::cluster_time::DISAGREEMENT;
 use shoal_node::diagnosis::{Diagnosis, names};
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
@@ -284,7 +284,7 @@ impl Cluster<'_> {
             "hints",
             "vnodes",
             "clock",
-            "settled",
+            "agreed",
             "RESP",
         ];
         output::table(&headings, &self.rows())?;
@@ -315,8 +315,10 @@ impl Cluster<'_> {
         let ring = match self.epoch {
             0 => "no ring yet".to_owned(),
             epoch => format!(
-                "epoch {epoch} phase {}, {} vnodes x {} replicas",
-                self.phase, self.vnodes, self.replicas
+                "epoch {epoch}{}, {} vnodes x {} replicas",
+                if self.phase == Phase::New.number() { "" } else { " (members are changing)" },
+                self.vnodes,
+                self.replicas
             ),
         };
         let hits =
@@ -401,7 +403,7 @@ pub(super) fn about(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_client::{NodeId, NodeStats, Phase, Status};
+    use shoal_client::{NodeId, NodeStats, Status};
 
     fn node(live: bool, ready: bool, member: bool) -> NodeStatus {
         NodeStatus {
@@ -490,7 +492,7 @@ mod tests {
             namespaces: Vec::new(),
         };
         let summary = Cluster::from(&status).summary();
-        assert!(summary.contains("epoch 2 phase 3, 1024 vnodes x 3 replicas"), "{summary}");
+        assert!(summary.contains("epoch 2, 1024 vnodes x 3 replicas"), "{summary}");
         assert!(summary.contains("5 entries, 1.50 KiB of 1GiB, 75.0 % hits"), "{summary}");
         status.epoch = 0;
         status.local = LocalStatus::default();

@@ -50,7 +50,7 @@ pub(crate) struct Readings {
     pub(crate) late_home: Option<String>,
 }
 
-const WRITE_LESS: &str = "Keys expire, are deleted or are evicted faster than owners settle them: add memory, or write them at ONE";
+const WRITE_LESS: &str = "Keys expire, are deleted or are evicted faster than their owners can agree on them: add memory, or write them at ONE";
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -165,7 +165,7 @@ impl Readings {
         }
         let remedy = "Bring absent members back, remove them, or add memory";
         if self.tombstone_pressure > 1.0 {
-            let problem = "keeps unsettled tombstones in the place of values";
+            let problem = "evicts values to make room for tombstones";
             let (problem, remedy) = match (self.misses_members, self.limits_writes) {
                 (_, true) => (format!("{problem}, and slows writers down"), WRITE_LESS),
                 (true, false) => (format!("{problem} while a member is down"), remedy),

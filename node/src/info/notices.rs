@@ -93,7 +93,7 @@ impl NodeFacts {
         let ahead = view.record()?.settings().last_flush()?.millis().saturating_since(local.now());
         (local.time.is_trusted() && ahead > FLUSH_AHEAD).then(|| {
             let seconds = ahead.as_secs();
-            format!("has a flush that lies {seconds} s in the future, so no tombstone settles: restart all nodes at once")
+            format!("has a flush that lies {seconds} s in the future, so no tombstone can be dropped: restart all nodes at once")
         })
     }
 

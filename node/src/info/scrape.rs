@@ -49,7 +49,7 @@ fn node(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         Family::gauge("vnodes_ready", "Vnodes the node votes for").value(stats.vnodes_ready),
         Family::gauge(
             "settled_lag_seconds",
-            "How far the vnode that is settled least far lags behind the time",
+            "Age of the point up to which all owners agree, in the vnode that lags most",
         )
         .value(Value::Real(stats.settled_lag_ms as f64 / 1e3)),
         Family::gauge("hot_keys", "Keys that the node treats as hot").value(parts.hot.count()),
@@ -148,11 +148,10 @@ fn store(parts: &Parts, node: &NodeStats) -> Vec<Family> {
         Family::gauge("store_entries", "Values held").value(stats.entries),
         Family::gauge("store_expiring_entries", "Values held that expire").value(stats.expiring),
         Family::gauge("store_markers", "Tombstones and expired markers held").value(stats.markers),
-        Family::gauge("store_ghosts", "Traces held of what was evicted before it was settled")
-            .value(stats.ghosts),
+        Family::gauge("store_ghosts", "Eviction records held").value(stats.ghosts),
         Family::gauge(
             "store_tombstone_pressure",
-            "Unsettled tombstones over their room; above 1 they displace values",
+            "Tombstones that must stay, over their room; above 1 they displace values",
         )
         .value(Value::Real(parts.local.store.guarded_pressure())),
         Family::gauge("store_bytes", "Bytes charged against the limit").value(stats.charged_bytes()),
@@ -163,11 +162,11 @@ fn store(parts: &Parts, node: &NodeStats) -> Vec<Family> {
         Family::counter("store_evictions", "Values evicted").value(stats.evictions),
         Family::counter("store_expirations", "Values expired").value(stats.expirations),
         by("reason", Family::counter("store_refused", "Writes that were not taken, by reason"), &refused),
-        Family::counter("store_markers_dropped", "Markers given up for room before their time")
+        Family::counter("store_markers_dropped", "Tombstones dropped for room before all owners agreed")
             .value(stats.markers_dropped),
-        Family::counter("store_ghosts_dropped", "Ghosts given up for room before they were settled")
+        Family::counter("store_ghosts_dropped", "Eviction records dropped for room before all owners agreed")
             .value(stats.ghosts_dropped),
-        Family::counter("store_settled", "Markers and ghosts dropped because all owners agree")
+        Family::counter("store_settled", "Tombstones and eviction records dropped because all owners agree")
             .value(stats.settled),
     ]
 }

@@ -169,7 +169,7 @@ fn print(explanation: &Explanation, value_type: Option<ValueType>) -> anyhow::Re
         "expires",
         "version",
         "generation",
-        "settled",
+        "agreed",
         "hints at",
     ];
     output::table(
