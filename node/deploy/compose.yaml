@@ -3,6 +3,8 @@
 #   export SHOAL_SECRET=$(openssl rand -hex 32) SHOAL_PASSWORD=$(openssl rand -hex 16)
 #   docker compose -f node/deploy/compose.yaml up --wait
 #   REDISCLI_AUTH=$SHOAL_PASSWORD redis-cli -p 7379 PING
+#
+# Redis clients in cluster mode use the ports 17379, 17479 and 17579.
 name: shoal
 
 x-node: &node
@@ -40,8 +42,9 @@ services:
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7380
       SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26379
       SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26380
+      SHOAL_CLUSTER_PORT: 17379
     networks: { default: { ipv4_address: 10.73.79.11 } }
-    ports: ["127.0.0.1:7379:7379", "127.0.0.1:7380:7380", "127.0.0.1:26379:26379", "127.0.0.1:26380:27379"]
+    ports: ["127.0.0.1:7379:7379", "127.0.0.1:7380:7380", "127.0.0.1:26379:26379", "127.0.0.1:26380:27379", "127.0.0.1:17379:17379"]
     volumes: ["state-1:/var/lib/shoal"]
   shoal-2:
     <<: *node
@@ -53,8 +56,9 @@ services:
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7480
       SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26479
       SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26480
+      SHOAL_CLUSTER_PORT: 17479
     networks: { default: { ipv4_address: 10.73.79.12 } }
-    ports: ["127.0.0.1:7479:7379", "127.0.0.1:7480:7380", "127.0.0.1:26479:26379", "127.0.0.1:26480:27379"]
+    ports: ["127.0.0.1:7479:7379", "127.0.0.1:7480:7380", "127.0.0.1:26479:26379", "127.0.0.1:26480:27379", "127.0.0.1:17479:17479"]
     volumes: ["state-2:/var/lib/shoal"]
   shoal-3:
     <<: *node
@@ -66,8 +70,9 @@ services:
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7580
       SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26579
       SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26580
+      SHOAL_CLUSTER_PORT: 17579
     networks: { default: { ipv4_address: 10.73.79.13 } }
-    ports: ["127.0.0.1:7579:7379", "127.0.0.1:7580:7380", "127.0.0.1:26579:26379", "127.0.0.1:26580:27379"]
+    ports: ["127.0.0.1:7579:7379", "127.0.0.1:7580:7380", "127.0.0.1:26579:26379", "127.0.0.1:26580:27379", "127.0.0.1:17579:17579"]
     volumes: ["state-3:/var/lib/shoal"]
 
 networks:

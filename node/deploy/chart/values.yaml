@@ -19,6 +19,9 @@ resources:
   limits: { memory: 2Gi }
 
 # Any settings of shoal.toml, such as `write_consistency: QUORUM` or `single_slot_databases: [0]`. A change restarts one pod at a time.
+#
+# The chart sets `cluster_port: 17379`, for Redis clients in cluster mode; "" closes that port. It names the addresses of pods, so its
+# clients must run in the cluster, and with TLS check the Service's name. An image before 0.1.6 runs without the port.
 settings: {}
 
 # Opens port 26379 of the Service for clients of Redis Sentinel, and port 27379, where pods call themselves one Redis server.

@@ -131,7 +131,18 @@ if render | grep trafficDistribution; then fail 'the clients of a zone may have 
 expect 0 'trafficDistribution: PreferSameZone' render --set trafficDistribution=PreferSameZone
 # Both Services and the pod name each port of clients.
 render --set sentinel=true,settings.memcached=0.0.0.0:11211 >manifests
-for port in 7379 7380 7381 26379 27379 11211; do expect 0 '^3$' grep -cE "name: [a-z]+, (port|containerPort): ${port}[, ]" manifests; done
+for port in 7379 7380 7381 17379 26379 27379 11211; do
+    expect 0 '^3$' grep -cE "name: [a-z]+, (port|containerPort): ${port}[, ]" manifests
+done
+# The cluster port is a variable, never a flag, at which an older image would stop.
+expect 0 '^cluster_port +17379 ' in_pod shoal check-config --bootstrap
+for setting in cluster_port=7379 cluster-port=7000; do
+    render --set "settings.$setting" >manifests
+    expect 0 "^cluster_port +${setting#*=} " in_pod shoal check-config --bootstrap
+    expect 0 '^3$' grep -cE "(port|containerPort): ${setting#*=}[, ]" manifests
+    expect 1 '^0$' grep -cE -e '--cluster-port|17379' manifests
+done
+if render --set settings.cluster_port= | grep -iE 'cluster.port|name: cluster,'; then fail 'the cluster port stays open'; fi
 expect 0 'terminationGracePeriodSeconds: 600$' render --set storage.size=100G
 expect 0 'terminationGracePeriodSeconds: 600$' render --set storage.snapshots=true
 expect 0 'terminationGracePeriodSeconds: 4120$' render --set storage.snapshots=true,storage.size=100G

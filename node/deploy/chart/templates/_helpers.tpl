@@ -71,11 +71,22 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- end }}
 {{- end }}
 
+{{/* The port for Redis clients in cluster mode, or nothing. Its default is here, where an upgrade with `--reuse-values` finds it too. */}}
+{{- define "shoal.clusterPort" -}}
+{{- $port := 17379 }}
+{{- range pick .Values.settings "cluster_port" "cluster-port" }}{{ if not (kindIs "invalid" .) }}{{ $port = . }}{{ end }}{{ end }}
+{{- with $port }}{{ include "shoal.text" . }}{{ end }}
+{{- end }}
+
 {{/* The TCP ports of both Services. A service mesh would take `grpc` for plaintext HTTP/2, and refuse both TLS and Shoal's own frames. */}}
 {{- define "shoal.ports" -}}
 - { name: resp, port: 7379, appProtocol: tcp }
 - { name: http, port: 7380, appProtocol: {{ if .Values.tlsSecret }}https{{ else }}http{{ end }} }
 - { name: grpc, port: 7381, appProtocol: tcp }
+{{- with include "shoal.clusterPort" . }}{{ if ne . "7379" }}
+{{- /* By its name, so that an upgrade that opens it sends no client to an old pod. */}}
+- { name: cluster, port: {{ . }}, targetPort: cluster, appProtocol: tcp }
+{{- end }}{{ end }}
 {{- if .Values.sentinel }}
 - { name: sentinel, port: 26379, appProtocol: tcp }
 - { name: standalone, port: 27379, appProtocol: tcp }
@@ -159,7 +170,7 @@ imagePullPolicy: {{ .Values.image.pullPolicy | quote }}
   {{- $_ := set $flags "flash-dir" "/var/lib/shoal-flash" }}
   {{- $_ := set $flags "flash-size" (printf "%dMiB" (min (mul . 921) (sub (mul . 1024) 300))) }}
 {{- end }}
-{{- range $setting, $value := .Values.settings }}
+{{- range $setting, $value := omit .Values.settings "cluster_port" "cluster-port" }}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $flags (replace "_" "-" $setting) $value }}{{ end }}
 {{- end }}
 {{- if and (get $flags "tls-cert-file" | or (get $flags "tls-client-ca-file")) (not .Values.tlsSecret) }}

@@ -61,6 +61,10 @@ spec:
             - { name: TERMINATION_GRACE_PERIOD_SECONDS, value: {{ quote $grace }} }
             # node-redis keeps the address that MOVING names, and that of a pod does not last.
             - { name: SHOAL_MAINT_NOTIFICATIONS, value: "false" }
+            {{- with include "shoal.clusterPort" . }}
+            # An image before 0.1.6 ignores the variable, but would refuse the flag.
+            - { name: SHOAL_CLUSTER_PORT, value: {{ quote . }} }
+            {{- end }}
             # For `kubectl exec POD -- shoal status`.
             {{- include "shoal.clientVariables" . | nindent 12 }}
           ports:
@@ -68,6 +72,9 @@ spec:
             - { name: http, containerPort: 7380 }
             - { name: grpc, containerPort: 7381 }
             - { name: gossip, containerPort: 7382, protocol: UDP }
+            {{- with include "shoal.clusterPort" . }}{{ if ne . "7379" }}
+            - { name: cluster, containerPort: {{ . }} }
+            {{- end }}{{ end }}
             {{- if .Values.sentinel }}
             - { name: sentinel, containerPort: 26379 }
             - { name: standalone, containerPort: 27379 }
