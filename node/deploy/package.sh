@@ -115,9 +115,9 @@ make_image() {
     mkdir -m 1777 "$root/tmp"
     # Only Docker's variant of the format has a health check. Every OCI runtime reads it.
     "${buildah[@]}" bud --quiet --isolation chroot --format docker --arch "$architecture" --file "$HERE/image/Containerfile" \
-        --label "org.opencontainers.image.version=$version" --tag shoal "$work/image" >/dev/null
-    "${buildah[@]}" push --quiet shoal "docker-archive:$work/image.tar:shoal:$version"
-    "${buildah[@]}" rmi shoal >/dev/null
+        --label "org.opencontainers.image.version=$version" --tag localhost/shoal "$work/image" >/dev/null
+    "${buildah[@]}" push --quiet localhost/shoal "docker-archive:$work/image.tar:shoal:$version"
+    "${buildah[@]}" rmi localhost/shoal >/dev/null
     gzip "-n$COMPRESSION" <"$work/image.tar" >"$OUT/shoal-$version-image-$architecture.tar.gz"
 }
 
