@@ -1,15 +1,24 @@
 #!/usr/bin/env bash
-# Runs the image alone, as the compose file says, and as the chart says under a real Kubernetes control plane.
+# Runs the image alone, as the compose file says, and as the chart says, on a Kubernetes of three machines.
 #
-#   containers.sh [image] [compose] [orders] [scaling] [restarts]      all by default
+#   containers.sh [SCENARIO...]      all by default; the end of scenarios.py names them
 #
-# ORDERS is the number of start orders (6), JOBS that of scenarios at once (1), VNODES the size of rings (16). Raise the last two
-# for an optimized binary. Needs root, buildah, dnsmasq, redis-cli, docker-compose, helm, etcd, kube-apiserver and
-# kube-controller-manager.
+# ORDERS is the number of start orders (6), and VNODES the size of rings (16): raise it for an optimized binary. With KEEP=1 the
+# working directory stays, with all logs. Needs ip, openssl, redis-cli, and what install.sh and confine.sh need.
 source "$(dirname "$0")/lib.sh"
-isolate "$@"
-# For the names of network namespaces.
-mount -t tmpfs run /run
-package image chart
+readonly HERE=$TOP/node/tests/deploy
+"$HERE/install.sh"
+work=$(mktemp -d)
+
+clean_up() {
+    jobs -p | xargs -r kill 2>/dev/null || true
+    wait
+    if [[ -n ${KEEP:-} ]]; then echo "kept $work"; else rm -rf "$work"; fi
+}
+
+trap clean_up EXIT
 cd "$work"
-python3 -B "$TOP/node/tests/deploy/scenarios.py" "$@"
+# No proxy or kubeconfig of the caller applies.
+setpriv --pdeathsig TERM env -i PATH="$KUBERNETES/bin:$PATH" HOME="$work" TMPDIR="$work" SHOAL="$SHOAL" ORDERS="${ORDERS:-6}" \
+    VNODES="${VNODES:-16}" "$HERE/confine.sh" "$(python3 -c 'import sys; print(sys.executable)')" -B "$HERE/scenarios.py" "$@" &
+wait $!

@@ -4,6 +4,9 @@ set -euo pipefail
 TOP=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../..")
 SHOAL=$(realpath -e "${SHOAL:-$TOP/target/debug/shoal}")
 readonly TOP DEPLOY=$TOP/node/deploy
+# Where install.sh puts its programs.
+# shellcheck disable=SC2034
+readonly KUBERNETES=$TOP/target/kubernetes
 export SHOAL PATH=$PATH:$TOP/target/deploy/bin
 
 fail() {
