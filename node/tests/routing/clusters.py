@@ -8,6 +8,7 @@ import signal
 import subprocess
 from abc import ABC, abstractmethod
 from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -39,6 +40,13 @@ def homes_at(address: Address) -> list[Address]:
     return list(itertools.chain.from_iterable([(home[0], home[1])] * (last + 1 - first) for first, last, home, *_ in ranges))
 
 
+def stop(servers: list[Server]) -> None:
+    for server in servers:
+        server.process.terminate()
+    for server in servers:
+        server.process.wait()
+
+
 class Cluster(ABC):
     def __init__(self, stack: ExitStack, folder: Path, port: int) -> None:
         self.stack, self.folder, self.port = stack, folder, port
@@ -53,8 +61,8 @@ class Cluster(ABC):
     def join(self, machines: range) -> None: ...
 
     @abstractmethod
-    def leave(self, machine: int) -> None:
-        """It hands its keys over, and stops."""
+    def leave(self, machines: list[int]) -> None:
+        """They hand their keys over, and stop at once."""
 
     def freeze(self, machine: int) -> None:
         self.members.pop(machine).process.send_signal(signal.SIGSTOP)
@@ -101,8 +109,10 @@ class Shoal(Cluster):
         command += ["--max-memory=128MiB", "--cluster-strict" if self.port == RESP else f"--cluster-port={self.port}"]
         return self.spawn(machine, RESP, command)
 
-    def change(self, machine: int, *words: str) -> None:
-        subprocess.run([SHOAL, *words, f"--node={peer(machine)}:{GRPC}"], check=True, stdout=subprocess.DEVNULL)
+    def change(self, verb: str, machines: Sequence[int]) -> None:
+        stays = next(machine for machine in self.members if machine not in machines)
+        changes = [f"--{verb}={peer(machine)}:{GOSSIP}" for machine in machines]
+        subprocess.run([SHOAL, "plan", "--apply", *changes, f"--node={peer(stays)}:{GRPC}"], check=True, stdout=subprocess.DEVNULL)
 
     def restart(self, machine: int) -> None:
         node = self.members[machine]
@@ -113,12 +123,14 @@ class Shoal(Cluster):
 
     def join(self, machines: range) -> None:
         seeds = list(self.members)
-        self.members |= {machine: self.serve(machine, seeds).ready() for machine in machines}
-        self.change(seeds[0], "plan", "--apply", *(f"--join={peer(machine)}:{GOSSIP}" for machine in machines))
+        self.members |= {machine: self.serve(machine, seeds) for machine in machines}
+        for machine in machines:
+            self.members[machine].ready()
+        self.change("join", machines)
 
-    def leave(self, machine: int) -> None:
-        self.change(machine, "leave")
-        self.members.pop(machine).stop()
+    def leave(self, machines: list[int]) -> None:
+        self.change("leave", machines)
+        stop([self.members.pop(machine) for machine in machines])
 
 
 class Valkey(Cluster):
@@ -135,7 +147,8 @@ class Valkey(Cluster):
         self.program = program
         self.replicas: dict[int, Server] = {}
         self.add(FOUNDERS)
-        for n, address in enumerate(self.addresses()):
+        # Backwards, because Predis guesses equal shares in the order of its addresses, and would be right by chance.
+        for n, address in enumerate(reversed(self.addresses())):
             ask(address, "CLUSTER", "ADDSLOTSRANGE", SLOTS * n // len(FOUNDERS), SLOTS * (n + 1) // len(FOUNDERS) - 1)
         wait_for("the cluster is up", lambda: all("cluster_state:ok" in ask(it, "CLUSTER", "INFO") for it in self.addresses()))
 
@@ -189,12 +202,15 @@ class Valkey(Cluster):
             source, slots = max(self.shares().items(), key=lambda it: len(it[1]))
             self.migrate(slots[len(slots) // 2 :], source, (host(machine), RESP))
 
-    def leave(self, machine: int) -> None:
-        shares, source = self.shares(), (host(machine), RESP)
-        self.migrate(shares[source], source, min(self.addresses()[-len(FOUNDERS) :], key=lambda it: len(shares[it])))
-        for server in self.replicas.pop(machine), self.members.pop(machine):
-            name = ask((server.host, server.port), "CLUSTER", "MYID")
-            server.stop()
+    def leave(self, machines: list[int]) -> None:
+        heirs = [machine for machine in self.members if machine not in machines]
+        for machine, heir in zip(machines, itertools.cycle(heirs)):
+            source = host(machine), RESP
+            self.migrate(self.shares()[source], source, (host(heir), RESP))
+        servers = [servers.pop(machine) for servers in (self.members, self.replicas) for machine in machines]
+        names = [ask((server.host, server.port), "CLUSTER", "MYID") for server in servers]
+        stop(servers)
+        for name in names:
             ask(self.addresses()[0], "CLUSTER", "FORGET", name)
 
     def expected_homes(self) -> set[Address]:

@@ -36,7 +36,7 @@ async function main() {
     const [number, ...keys] = line.split(' ');
     read(keys).then(
       (values) => console.log(`${number} ${values.join(' ')}`),
-      (error) => console.log(`${number} ${error}`.replaceAll('\n', ' ')),
+      (error) => console.log(`${number} ${error.constructor.name}: ${error.message}`.replaceAll('\n', ' ')),
     );
   }
 }

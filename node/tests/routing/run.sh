@@ -2,7 +2,7 @@
 # Cluster clients with their default settings follow a restart, growth, a replacement of all machines, and a freeze.
 #
 #   run.sh [PATTERN...]       clients of table.py, such as 'ioredis *' or '* pipelines'; all by default
-#   run.sh --quick            those of Python and Node.js, without a limit on the time that they take
+#   run.sh --quick            some of Python and Node.js, without a limit on the time that they take
 #   run.sh --port 7379        through the ordinary port instead of the cluster port
 #   run.sh --valkey PROGRAM   on Valkey Cluster, from version 9 on, as the control
 #

@@ -15,7 +15,7 @@ import signal
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -43,15 +43,14 @@ LIBRARIES = {
 KINDS = ["strings", "hashes", "pipelines"]
 # ioredis refuses a pipeline for several nodes, and phpredis has only transactions.
 IN_ONE_SLOT = ["ioredis", "phpredis"]
-QUICK = ["redis-py *", "ioredis *", "node-redis *"]
+QUICK = ["redis-py hashes", "redis-py pipelines", "ioredis hashes", "ioredis pipelines", "node-redis strings"]
 MACHINES = range(8)
 
 
 def replace_all(cluster: Cluster) -> None:
     old = list(cluster.members)
     cluster.join(MACHINES[5:])
-    for machine in old:
-        cluster.leave(machine)
+    cluster.leave(old)
 
 
 EVENTS: dict[str, Callable[[Cluster], None]] = {
@@ -62,14 +61,28 @@ EVENTS: dict[str, Callable[[Cluster], None]] = {
     "freeze": lambda cluster: cluster.freeze(min(cluster.members)),
 }
 # Clients, the events that they do not follow on Valkey either, and why. `--valkey` fails if one of them does follow there.
-EXCEPTIONS: list[tuple[str, list[str], str]] = []
+EXCEPTIONS = [
+    ("Lettuce *", ["freeze"], "Lettuce waits a minute for an answer, and silence does not make it reload its map."),
+    ("phpredis *", ["freeze"], "PHP waits a minute for an answer, and does nothing else meanwhile."),
+    ("Predis *", ["freeze"], "PHP waits a minute for an answer, and does nothing else meanwhile."),
+    ("Jedis pipelines", ["growth", "replacement", "freeze"], "A pipeline of Jedis neither follows MOVED nor reloads the map."),
+    ("phpredis pipelines", ["restart", "growth", "replacement"], "A transaction of phpredis neither follows MOVED nor reloads the map."),
+    ("Predis pipelines", ["start", "restart", "growth"], "Predis guesses its first map, and a pipeline does not follow MOVED."),
+]
+# Likewise, but on Valkey it is a matter of chance.
+BY_CHANCE = [
+    ("redis-py pipelines", ["freeze"], "redis-py may wait out its timeout of 5 s twice."),
+    ("Lettuce *", ["replacement"], "Lettuce reloads its map at most once in 30 s, and meanwhile waits for nodes that have stopped."),
+    ("phpredis *", ["replacement"], "phpredis 5.3 crashes when a node that it knows only from MOVED sends it to another new one."),
+    ("Predis pipelines", ["replacement"], "A pipeline of Predis reloads the map only if it happens to write to a closed connection."),
+]
 LIMIT_SECONDS = 10
 # Of so many requests in a row, so many must be good.
 WINDOW, GOOD = 40, 38
 
 
-def excuse(client: str, event: str) -> str | None:
-    return next((why for pattern, events, why in EXCEPTIONS if fnmatch.fnmatch(client, pattern) and event in events), None)
+def excuse(client: str, event: str, rows: Sequence[tuple[str, list[str], str]] = (*EXCEPTIONS, *BY_CHANCE)) -> str | None:
+    return next((why for pattern, events, why in rows if fnmatch.fnmatch(client, pattern) and event in events), None)
 
 
 @dataclass
@@ -162,7 +175,7 @@ def judge(columns: dict[str, dict[str, Outcome]], clients: list[str], limit: flo
         for event, outcomes in columns.items():
             seconds, why, mark = outcomes[client].seconds, excuse(client, event), ""
             has_followed = seconds is not None and seconds <= limit
-            if (has_followed and why) if is_control else not (has_followed or why):
+            if (has_followed and excuse(client, event, EXCEPTIONS)) if is_control else not (has_followed or why):
                 failures, mark = failures + 1, " FAILED"
             elif why and not has_followed:
                 reasons += [why] * (why not in reasons)
@@ -179,7 +192,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="clients, each a library and a kind of reading")
-    parser.add_argument("--quick", action="store_true", help="only Python and Node.js, which may take their time")
+    parser.add_argument("--quick", action="store_true", help="only some clients of Python and Node.js, which may take their time")
     parser.add_argument("--port", type=int, default=CLUSTER_PORT, help=f"the cluster port; {network.RESP} is the ordinary one")
     parser.add_argument("--valkey", metavar="PROGRAM", help="run this valkey-server instead of Shoal")
     parser.add_argument("--event", action="append", choices=EVENTS, help="only this event; may be repeated")
