@@ -2,7 +2,7 @@
 
 use super::variable;
 use crate::cli::http_client::Http;
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use http::StatusCode;
 use serde_json::Value;
 use shoal_node::{
@@ -14,6 +14,21 @@ use tokio::time::{Instant, sleep};
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// An answer other than the object.
+#[derive(Debug, thiserror::Error)]
+#[error("the Kubernetes API answers {status} for {path}")]
+struct Refusal {
+    status: StatusCode,
+    path: String,
+}
+
+/// Whether `error` says that the object or the pod's account was deleted. A missing permission may be a mistake, and proves nothing.
+pub(super) fn is_gone(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|Refusal { status, .. }| {
+        [StatusCode::NOT_FOUND, StatusCode::UNAUTHORIZED].contains(status)
+    })
+}
 
 pub(super) struct Api {
     address: String,
@@ -46,7 +61,7 @@ impl Api {
             let (error, is_transient) = match client.fetch(&self.address, path, Some(&token)).await {
                 Ok((StatusCode::OK, body)) => return Ok(serde_json::from_slice(&body)?),
                 Ok((status, _)) => (
-                    anyhow!("the Kubernetes API answers {status} for {path}"),
+                    Refusal { status, path: path.into() }.into(),
                     status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS,
                 ),
                 Err(error) => (error, true),
@@ -62,4 +77,18 @@ impl Api {
 fn account_file(name: &str) -> anyhow::Result<String> {
     let path = format!("{SERVICE_ACCOUNT}/{name}");
     Ok(fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_deleted_object_or_account_is_gone() {
+        let is_gone_by = |status| {
+            is_gone(&Refusal { status: StatusCode::from_u16(status).unwrap(), path: String::new() }.into())
+        };
+        assert_eq!([401, 403, 404, 503].map(is_gone_by), [true, false, true, false]);
+        assert!(!is_gone(&anyhow::anyhow!("no route to host")));
+    }
 }

@@ -23,6 +23,8 @@ use tracing::{info, warn};
 
 /// The pause before a pod that could not leave tries again.
 const LEAVE_AGAIN: Duration = Duration::from_secs(1);
+/// The pause before a pod that waits reads its StatefulSet again.
+const READ_AGAIN: Duration = Duration::from_secs(2);
 /// The shortest pause before a pod asks again whether it is safe to stop.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a pod asks for its zone if it has one already.
@@ -119,6 +121,7 @@ impl Pod {
         let (began, owners) = (Instant::now(), node.info().status().replicas.into());
         let stop = match self.api.stateful_set(&self.stateful_set).await {
             Ok(set) => Stop::of(&set, self.ordinal, owners),
+            Err(error) if api::is_gone(&error) => Stop::Now,
             Err(error) => {
                 warn!(
                     error = output::one_line(&error),
@@ -133,8 +136,25 @@ impl Pod {
                 Ok(()) => info!("the StatefulSet was scaled down: this node has left"),
                 Err(_) => warn!("this node stops without having left"),
             },
-            Stop::WhenSafe(patience) => self.until_safe(node, patience.saturating_sub(began.elapsed())).await,
+            Stop::WhenSafe(patience) => tokio::select! {
+                biased;
+                () = self.until_safe(node, patience.saturating_sub(began.elapsed())) => {}
+                () = self.until_deleted() => info!("the StatefulSet was deleted: this node waits no longer"),
+            },
+            Stop::Now if owners > 1 => {
+                warn!("too few pods remain to take over: this node stays a member, and its keys lose a copy")
+            }
             Stop::Now => {}
+        }
+    }
+
+    /// An uninstall deletes the pod's permissions a moment before its account.
+    async fn until_deleted(&self) {
+        loop {
+            sleep(READ_AGAIN).await;
+            if self.api.stateful_set(&self.stateful_set).await.is_err_and(|error| api::is_gone(&error)) {
+                return;
+            }
         }
     }
 
