@@ -114,7 +114,7 @@ async fn every_connection_hears_of_a_death() {
     notified.until("+OK").await;
 
     cluster.kill_node(2).await;
-    let told = [":0".into(), moved(&key, addresses[0])];
+    let told = [":0".into(), moved(&key, addresses[1])];
     eventually("a read is redirected", async || pipeline(&mut client, &["HLEN KEY"; 2], &key).await == told)
         .await;
     assert_eq!(pipeline(&mut client, &["HLEN KEY"], &key).await, [":0"]);

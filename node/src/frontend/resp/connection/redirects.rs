@@ -65,8 +65,16 @@ impl Connection<'_> {
         if session.identity.is_none() || session.replies != Replies::On || session.is_single_slot {
             return None;
         }
-        let is_in_transaction = session.transaction != Phase::None || self.transaction.is_watching();
-        let command = Keyed { slot, hash, is_read: !row.may_write(), is_last, is_in_transaction };
+        let is_in_transaction =
+            session.transaction != Phase::None || self.transaction.is_watching() || row.name == "WATCH";
+        let command = Keyed {
+            slot,
+            hash,
+            is_read: !row.may_write(),
+            is_last,
+            is_in_transaction,
+            fails_pipelines: session.library.starts_with(b"jedis"),
+        };
         let address = self.follower.redirect(command, now)?.to_owned();
         session.command = row.head;
         Some(CommandError::Moved { slot, address })

@@ -93,9 +93,12 @@ fn is_node_redis(session: &Session) -> bool {
 }
 
 /// Whether the client may be told of slots that have moved on the port with this `mode`. A library that does not know the push
-/// would show it to a subscriber as a message.
+/// would show it to a subscriber as a message. redis-py 7 does so even if it subscribes later.
 pub(in crate::frontend::resp) fn takes_migrated(session: &Session, mode: Mode) -> bool {
-    session.mode == mode && session.subscriptions.is_none() && !session.monitors
+    let is_misled = session.library.starts_with(b"redis-py") && session.library_version.starts_with(b"7.");
+    // node-redis reloads its map at any `MOVED`, and fails if it handles the push meanwhile.
+    let reloads = mode == Mode::ClusterOnly && is_node_redis(session);
+    session.mode == mode && session.subscriptions.is_none() && !session.monitors && !is_misled && !reloads
 }
 
 /// `SMIGRATED id [[from to slots] ...]`
@@ -164,6 +167,18 @@ mod tests {
             let moved = sessions.map(|it| moving(&it, 7379, &Roster::of(&[1]), UnixMillis(5)).is_some());
             assert_eq!(moved, [true, restores, restores, false], "{library}");
         }
+    }
+
+    #[test]
+    fn moves_are_pushed_to_nobody_who_could_take_them_for_a_message() {
+        let session = Session::new(1, "10.1.0.1:5".into(), "node:7379".into(), UnixMillis(1), None);
+        let of = |version: &'static str| Session {
+            library: "redis-py".into(),
+            library_version: version.into(),
+            ..session.clone()
+        };
+        let sessions = [of("8.1.0"), of("7.0.1"), Session { subscriptions: Some([1, 0, 0]), ..of("8.1.0") }];
+        assert_eq!(sessions.map(|it| takes_migrated(&it, Mode::Cluster)), [true, false, false]);
     }
 
     #[test]

@@ -4,11 +4,12 @@
 //! slot get `MOVED`, as in Redis. If a later one ran here, it would overtake the one that the client repeats. At first only a few
 //! slots move, because most clients then ask for the map. phpredis learns one slot at a time, so later each lone command moves its slot.
 //!
-//! Jedis and the PHP libraries fail a pipeline that gets `MOVED`. So pipelines move only a few slots, and only if no lone command has
-//! renewed the map meanwhile. Transactions move none.
+//! Some libraries fail a pipeline that gets `MOVED`, and not all of them give their names. So pipelines move only a few slots, and
+//! only if no lone command has renewed the map meanwhile. Transactions move none.
 //!
-//! A client sends the keys of a dead node to no other one. So one read of this node's own keys gets a `MOVED` that names this node.
-//! It is never a write: its repeat comes over this connection, so that later commands cannot be kept behind it.
+//! A client sends the keys of a dead node to no other one. So one read of this node's own keys gets a `MOVED`, to a node that serves it
+//! as well. It is never a write, which later commands could overtake. It never names this node, which redis-py 7 would then take
+//! for a replica, and leave out of its scans.
 
 use super::{
     Redirects,
@@ -41,6 +42,8 @@ pub(in crate::frontend::resp) struct Keyed {
     pub(in crate::frontend::resp) is_last: bool,
     /// It follows `MULTI` or `WATCH`.
     pub(in crate::frontend::resp) is_in_transaction: bool,
+    /// Its library is known to fail a pipeline that gets `MOVED`, and to learn nothing from it.
+    pub(in crate::frontend::resp) fails_pipelines: bool,
 }
 
 /// What one connection has sent, and has been told.
@@ -112,20 +115,21 @@ impl Follower {
 
     /// Returns where the client must send `command`, unless it is served.
     pub(in crate::frontend::resp) fn redirect(&mut self, command: Keyed, now: UnixMillis) -> Option<&str> {
-        let Keyed { slot, is_read, is_last, is_in_transaction, .. } = command;
+        let Keyed { slot, is_read, is_last, is_in_transaction, fails_pipelines, .. } = command;
         let map = self.map.as_ref()?;
         let is_alone = is_last && !self.follows_other && !is_in_transaction;
-        let has_only_reads = is_read && !self.follows_write && !is_in_transaction;
+        let would_follow = is_alone || !(is_in_transaction || fails_pipelines);
+        let has_only_reads = is_read && !self.follows_write;
         (self.follows_other, self.follows_write) = (!is_last, !has_only_reads && !is_last);
         let first = map.first(slot);
         if !map.is_own(slot) {
             let strays = self.strays.get_or_insert_with(|| Strays::new(now));
-            let is_ready = first.is_ready && now >= self.spread_at;
-            return strays.redirects(command, is_alone, is_ready, now).then_some(&first.address);
+            let may_begin = would_follow && first.is_ready && now >= self.spread_at;
+            return strays.redirects(command, is_alone, may_begin, now).then_some(&first.address);
         }
-        if self.has_missed_death && has_only_reads && is_last {
+        if self.has_missed_death && would_follow && has_only_reads && is_last {
             self.has_missed_death = false;
-            return Some(&first.address);
+            return map.nodes[1..].iter().find(|other| other.is_ready).map(|other| &*other.address);
         }
         self.looks += 1;
         if self.looks >= LOOKS && is_last {
@@ -141,8 +145,8 @@ impl Strays {
         Box::new(Self { since: None, last: now, next_move: now, pipelined_moves: 0, moved, redirected: None })
     }
 
-    /// Whether `command` gets `MOVED`. Its slot begins to move only if the node for it `is_ready`.
-    fn redirects(&mut self, command: Keyed, is_alone: bool, is_ready: bool, now: UnixMillis) -> bool {
+    /// Whether `command` gets `MOVED`. Unless it `may_begin` a move, it does only if its slot has moved.
+    fn redirects(&mut self, command: Keyed, is_alone: bool, may_begin: bool, now: UnixMillis) -> bool {
         self.last = now;
         // It has come back: its client cannot reach the other node, or that one has another map. go-redis gives up at the fourth
         // `MOVED`, and phpredis never does.
@@ -150,12 +154,12 @@ impl Strays {
             return false;
         }
         let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS;
-        let may_move = match is_alone {
+        let is_due = match is_alone {
             true => is_overdue || now >= self.next_move,
             false => is_overdue && now >= self.next_move && self.pipelined_moves < PIPELINED_MOVES,
         };
         let (word, bit) = (&mut self.moved[usize::from(command.slot) / 64], 1 << (command.slot % 64));
-        if *word & bit == 0 && may_move && is_ready && !command.is_in_transaction {
+        if *word & bit == 0 && may_begin && is_due {
             *word |= bit;
             self.next_move = UnixMillis(now.0 + PAUSE_MILLIS);
             self.pipelined_moves += u32::from(!is_alone);
@@ -204,7 +208,14 @@ mod tests {
     }
 
     fn read(slot: u16) -> Keyed {
-        Keyed { slot, hash: slot.into(), is_read: true, is_last: true, is_in_transaction: false }
+        Keyed {
+            slot,
+            hash: slot.into(),
+            is_read: true,
+            is_last: true,
+            is_in_transaction: false,
+            fails_pipelines: false,
+        }
     }
 
     fn write(slot: u16) -> Keyed {
@@ -264,6 +275,18 @@ mod tests {
     }
 
     #[test]
+    fn a_library_that_fails_pipelines_is_told_only_by_lone_commands() {
+        let mut connection = Connection::of(map(3));
+        connection.redirects.on_cluster_port.set(without_third().into());
+        let [stray, own] = [SECOND, OWN].map(|slot| Keyed { fails_pipelines: true, ..read(slot) });
+        for _ in 0..2 {
+            assert_eq!(connection.send(&[stray, own]), [None; 2]);
+            connection.now += PATIENCE_MILLIS;
+        }
+        assert_eq!([stray, own].map(|it| connection.send(&[it])[0]), [Some(1); 2]);
+    }
+
+    #[test]
     fn a_rare_stray_is_found_among_many_commands() {
         let mut connection = Connection::of(map(3));
         let slot = |n: u64| if n % 101 == 100 { THIRD } else { OWN };
@@ -291,7 +314,7 @@ mod tests {
         connection.redirects.on_cluster_port.set(without_third().into());
         assert_eq!(connection.send(&[write(OWN)]), [None]);
         assert_eq!(connection.send(&[read(OWN), write(OWN), read(OWN)]), [None; 3]);
-        assert_eq!(connection.send(&[read(OWN), read(OWN)]), [None, Some(0)]);
+        assert_eq!(connection.send(&[read(OWN), read(OWN)]), [None, Some(1)]);
         assert_eq!(connection.send(&[read(OWN)]), [None]);
     }
 
