@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from subprocess import PIPE
 from typing import IO
 
 Address = tuple[str, int]
@@ -80,7 +81,8 @@ class Reader:
         self.keys, self.wire = keys, wire
         self.requests: list[Request] = []
         self.is_connected = False
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+        # Like a server, it gets a share of the processors of its own. Else a JVM may not start for minutes beside a build.
+        self.process = subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=log, text=True, start_new_session=True)
         threading.Thread(target=self.follow, args=[self.process.stdout], daemon=True).start()
 
     def follow(self, lines: Iterable[str]) -> None:
