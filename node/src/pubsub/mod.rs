@@ -142,8 +142,29 @@ impl Bus {
         call: &C,
         timeout: Duration,
     ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
+        self.ask_each(&self.living_peers(), call, timeout)
+    }
+
+    /// Asks those of them that would get `message`.
+    pub(crate) fn ask_audience<C: Call>(
+        &self,
+        message: &Message,
+        call: &C,
+        timeout: Duration,
+    ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
+        let (mut peers, now) = (self.living_peers(), Instant::now());
+        peers.retain(|peer| self.audiences.read().may_want(peer, message, now));
+        self.ask_each(&peers, call, timeout)
+    }
+
+    fn ask_each<C: Call>(
+        &self,
+        peers: &BTreeSet<NodeId>,
+        call: &C,
+        timeout: Duration,
+    ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
         let ask = |peer: &NodeId| self.peers.ask(peer, call.clone(), timeout);
-        let replies = join_all(self.living_peers().iter().map(ask).collect::<Vec<_>>());
+        let replies = join_all(peers.iter().map(ask).collect::<Vec<_>>());
         async { replies.await.into_iter().flatten().collect() }
     }
 

@@ -15,6 +15,7 @@ use crate::{
     limits,
 };
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use shoal_commands::effect::Subscribers as _;
 use shoal_commands::{
     acl::key_of_channel,
@@ -82,9 +83,11 @@ pub(super) async fn publish_counted(
     let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
     let kind = if kind == MessageKind::Sharded { ShardChannel } else { Channel };
     let call = CountReceivers { kind, channel: message.channel.clone() };
-    let others = frontend.ask_others(&call, frontend.live.request_timeout() / PATIENCE);
+    let patience = frontend.live.request_timeout() / PATIENCE;
+    let others = frontend.bus.as_ref().map(|bus| bus.ask_audience(&message, &call, patience));
     let here = frontend.publish(&message) as u64;
-    Ok(Answer::Integer((here + others.await.iter().sum::<u64>()) as i64))
+    let others = OptionFuture::from(others).await.unwrap_or_default();
+    Ok(Answer::Integer((here + others.iter().sum::<u64>()) as i64))
 }
 
 pub(super) fn subscribe(
