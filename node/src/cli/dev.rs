@@ -35,6 +35,8 @@ use tokio::{
 const FRONTENDS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 7381), ("gossip", 7382)];
 /// The same with `--sentinel`.
 const SENTINEL: [(&str, u16); 2] = [("sentinel", 26379), ("standalone", 26380)];
+/// With `--cluster`. This setting is only a number.
+const CLUSTER_PORT: (&str, u16) = ("cluster_port", 17379);
 /// From one node's ports to the next one's.
 const PORT_STEP: u16 = 100;
 /// Copies of a key, if there are that many nodes.
@@ -49,7 +51,7 @@ const LINK_POLL: Duration = Duration::from_millis(10);
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
     /// Starts no cluster, but orders a fault in the one that runs
-    #[arg(requires = "node", conflicts_with_all = ["nodes", "regions", "distance", "single_slot", "sentinel", "log"])]
+    #[arg(requires = "node", conflicts_with_all = ["nodes", "regions", "distance", "single_slot", "sentinel", "cluster", "log"])]
     action: Option<Action>,
     /// The number of the node that gets the fault, from 0
     node: Option<usize>,
@@ -69,6 +71,9 @@ pub(crate) struct Dev {
     /// Also listen for Redis Sentinel clients, from port 26379 on
     #[arg(long)]
     sentinel: bool,
+    /// Also listen for Redis clients in cluster mode, from port 17379 on
+    #[arg(long)]
+    cluster: bool,
     /// What to log
     #[arg(long, default_value = "warn", value_name = "LEVEL", value_parser = settings::read::<LogFilter>)]
     log: LogFilter,
@@ -85,7 +90,8 @@ impl Dev {
         let _ = run::raise_open_files();
         // Removed when it goes out of scope, after the nodes have stopped.
         let directory = tempfile::tempdir()?;
-        let frontends = [&FRONTENDS[..], if self.sentinel { &SENTINEL } else { &[] }].concat();
+        let mut frontends = [&FRONTENDS[..], if self.sentinel { &SENTINEL } else { &[] }].concat();
+        frontends.extend(self.cluster.then_some(CLUSTER_PORT));
         let mut machines = self.machines(&frontends, directory.path(), threads).await?;
         try_join_all(machines.iter_mut().map(Machine::start)).await?;
         let mut orders = control::listen().await;
@@ -237,6 +243,7 @@ fn setup(
         ("state_dir", directory.join(index.to_string()).display().to_string()),
     ]);
     values.extend(frontends.iter().map(|(frontend, port)| (*frontend, address(*port, index))));
+    values.entry(CLUSTER_PORT.0).and_modify(|it| *it = (CLUSTER_PORT.1 + PORT_STEP * index).to_string());
     let environment = BTreeMap::from([(settings::CLUSTER_SECRET.variable.to_owned(), secret.to_owned())]);
     let mut setup = settings::load(&Flags { config: None, values }, &environment)?;
     setup.node.gossip = GossipConfig::local();
@@ -261,7 +268,10 @@ fn print_nodes(nodes: u16, regions: u16, frontends: &[(&str, u16)]) -> anyhow::R
         std::iter::once(name).chain(frontends).collect()
     };
     let rows: Vec<Vec<String>> = (0..nodes * regions).map(row).collect();
-    let heads = ["node", "RESP", "HTTP", "gRPC", "gossip (UDP)", "Sentinel", "standalone"];
+    let mut heads = ["node", "RESP", "HTTP", "gRPC", "gossip (UDP)", "Sentinel", "standalone", ""];
+    if frontends.last() == Some(&CLUSTER_PORT) {
+        heads[frontends.len()] = "cluster mode";
+    }
     output::table(&heads[..=frontends.len()], &rows)
 }
 
