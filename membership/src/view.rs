@@ -580,7 +580,7 @@ impl Cluster {
         });
     }
 
-    /// Has this node gossip its RESP port for cluster clients.
+    /// Sets the RESP port for cluster clients that this node gossips.
     #[doc(hidden)]
     pub fn offer_cluster_port(&self, port: u16) {
         self.change(|facts| facts.cluster_ports.insert(facts.me.node_id.clone(), port) != Some(port));

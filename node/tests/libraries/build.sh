@@ -49,7 +49,7 @@ trap wait EXIT
 if [[ ${1:-} == --examples ]]; then
     # They generate code beside themselves.
     rm -rf "$EXAMPLES"
-    cp -r --parents client/examples/{go,java} proto/proto "$OUT"
+    cp -r --parents client/examples/{go,java} proto/schema "$OUT"
     mvn --quiet --batch-mode --file "$EXAMPLES/java" &
     build_go "$EXAMPLES/go" example
 else

@@ -17,7 +17,6 @@ else
 fi
 
 "$HERE/build.sh"
-cp -r --parents proto/schema target/libraries
 # The cases mostly wait. So the examples are built meanwhile.
 nice -n 19 "$HERE/build.sh" --examples &
 trap wait EXIT
