@@ -59,8 +59,15 @@ impl RespFrontend {
             // The other sentinels learn it from the reply to their next heartbeat.
             sleep(2 * HEARTBEAT).await;
         }
-        let is_leaving =
-            |session: &Session| told.contains(&session.id) || came_through_sentinel(failover, session);
+        // Cluster clients may know no other node than those that have left. They learn of the rest from a `MOVED`.
+        let status = self.info.status();
+        let has_left =
+            !status.nodes.iter().any(|node| node.member && node.info.node_id == self.info.me().node_id);
+        let is_leaving = |session: &Session| {
+            told.contains(&session.id)
+                || came_through_sentinel(failover, session)
+                || (has_left && session.mode == Mode::ClusterOnly)
+        };
         while !roster.targets.is_empty() && began.elapsed() < NOTICE && self.clients.any(is_leaving) {
             sleep(HEARTBEAT / 2).await;
         }

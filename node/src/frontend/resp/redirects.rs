@@ -5,6 +5,7 @@
 //! Redis redirects them: by `follower` on the cluster port, and by `watch` on the RESP port. A client that has asked for it also
 //! gets the push `SMIGRATED`.
 
+mod confirmation;
 mod follower;
 mod map;
 mod router;
@@ -15,6 +16,7 @@ pub(super) use watch::Watch;
 
 use super::{RespFrontend, push::maintenance, session::Mode};
 use crate::limits;
+use confirmation::Confirmation;
 use futures::StreamExt as _;
 use map::Map;
 use parking_lot::Mutex;
@@ -41,6 +43,7 @@ pub(super) struct Redirects {
     on_cluster_port: Newest,
     /// When the map of the cluster port last changed, in milliseconds.
     changed_at: AtomicU64,
+    confirmation: Confirmation,
     /// Redirects for the newest map of the RESP port.
     told: AtomicU64,
     /// Hosts from which this node was asked who owns which slots. Held for an instant.
@@ -63,11 +66,12 @@ impl RespFrontend {
         let has_cluster_port = self.failover.as_ref().is_some_and(|it| it.config.cluster_port.is_some());
         let mut announced = vec![(Mode::Cluster, None)];
         announced.extend(has_cluster_port.then_some((Mode::ClusterOnly, None)));
-        let mut looks = LOOKS_AT_MAP;
+        let (mut looks, mut confirming) = (LOOKS_AT_MAP, pin!(self.confirm_maps()));
         loop {
             tokio::select! {
                 biased;
                 () = &mut shutdown => return,
+                () = &mut confirming => {}
                 Some(_) = topologies.next(), if self.live.cluster_redirects() => looks = 0,
                 () = tokio::time::sleep(if looks == 0 { SETTLE } else { limits::RESP_SWEEP }), if looks < LOOKS_AT_MAP => {
                     for (mode, announced) in &mut announced {
@@ -132,6 +136,11 @@ impl Redirects {
     fn update(&self, map: Arc<Map>) {
         self.told.store(0, Relaxed);
         self.on_resp_port.set(map);
+    }
+
+    /// A client of the cluster port has sent a command for another node.
+    pub(super) fn note_stray(&self) {
+        self.confirmation.ask();
     }
 
     /// A client with this address asks who owns which slots.

@@ -75,6 +75,9 @@ impl Connection<'_> {
             is_in_transaction,
             fails_pipelines: session.library.starts_with(b"jedis"),
         };
+        if self.follower.is_astray(slot) {
+            self.frontend.redirects.note_stray();
+        }
         let address = self.follower.redirect(command, now)?.to_owned();
         session.command = row.head;
         Some(CommandError::Moved { slot, address })

@@ -18,7 +18,7 @@ use super::{
 use shoal_proto::types::UnixMillis;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-/// No slot moves by a newer map. The other node may still have the old one, and would send the command back.
+/// No slot moves while the map is younger than this. The other node may still have the old one, and would send the command back.
 const SPREAD_MILLIS: u64 = 1_000;
 /// The time after a slot has moved before the next one does. redis-py asks for the map after its fifth `MOVED`.
 const PAUSE_MILLIS: u64 = 200;
@@ -57,6 +57,8 @@ pub(in crate::frontend::resp) struct Follower {
     known: Option<Arc<Map>>,
     /// From then on, the other nodes have it too.
     spread_at: UnixMillis,
+    /// The other nodes have it, and all nodes in it answer.
+    is_sure: bool,
     /// A node has gone, and the client has had no `MOVED` of its own for that.
     has_missed_death: bool,
     /// The last command had another one behind it.
@@ -75,6 +77,8 @@ struct Strays {
     since: Option<UnixMillis>,
     last: UnixMillis,
     next_move: UnixMillis,
+    /// There is no time for patience.
+    is_urgent: bool,
     pipelined_moves: u32,
     /// A bit for each slot.
     moved: [u64; SLOTS / 64],
@@ -92,6 +96,7 @@ impl Follower {
             self.meet(redirects.on_cluster_port.get().filter(|map| !map.is_of_minority));
             self.spread_at = UnixMillis(redirects.changed_at.load(Relaxed) + SPREAD_MILLIS);
         }
+        self.is_sure = now >= self.spread_at && redirects.confirmation.holds(now);
         self.strays.take_if(|strays| now.0 >= strays.last.0 + CALM_MILLIS);
         self.map.is_some() && (self.has_missed_death || self.strays.is_some() || now >= self.rests_until)
     }
@@ -124,7 +129,10 @@ impl Follower {
         let first = map.first(slot);
         if !map.is_own(slot) {
             let strays = self.strays.get_or_insert_with(|| Strays::new(now));
-            let may_begin = would_follow && first.is_ready && now >= self.spread_at;
+            // A node that has left may stop at any moment, and be the last one that the client knows.
+            let has_left = map.nodes[0].slots == 0;
+            let may_begin = would_follow && first.is_ready && (self.is_sure || has_left);
+            strays.is_urgent = has_left;
             return strays.redirects(command, is_alone, may_begin, now).then_some(&first.address);
         }
         if self.has_missed_death && would_follow && has_only_reads && is_last {
@@ -142,7 +150,15 @@ impl Follower {
 impl Strays {
     fn new(now: UnixMillis) -> Box<Self> {
         let moved = [0; SLOTS / 64];
-        Box::new(Self { since: None, last: now, next_move: now, pipelined_moves: 0, moved, redirected: None })
+        Box::new(Self {
+            since: None,
+            last: now,
+            next_move: now,
+            is_urgent: false,
+            pipelined_moves: 0,
+            moved,
+            redirected: None,
+        })
     }
 
     /// Whether `command` gets `MOVED`. Unless it `may_begin` a move, it does only if its slot has moved.
@@ -153,7 +169,7 @@ impl Strays {
         if self.redirected.take().is_some_and(|hash| is_alone && hash == command.hash) {
             return false;
         }
-        let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS;
+        let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS || self.is_urgent;
         let is_due = match is_alone {
             true => is_overdue || now >= self.next_move,
             false => is_overdue && now >= self.next_move && self.pipelined_moves < PIPELINED_MOVES,
@@ -185,6 +201,7 @@ mod tests {
         redirects: Redirects,
         follower: Follower,
         now: u64,
+        has_silent_node: bool,
     }
 
     impl Connection {
@@ -198,6 +215,9 @@ mod tests {
         /// Sends commands together, and returns the number of the node that each is sent on to.
         fn send(&mut self, commands: &[Keyed]) -> Vec<Option<u8>> {
             let now = UnixMillis(self.now);
+            if !self.has_silent_node {
+                self.redirects.confirmation.give(now);
+            }
             let looks = self.follower.looks(&self.redirects, now);
             let told = commands.iter().enumerate().map(|(at, command)| {
                 let command = Keyed { is_last: at + 1 == commands.len(), ..*command };
@@ -255,6 +275,22 @@ mod tests {
         assert_eq!(connection.send(&[read(SECOND)]), [None]);
         connection.now += SPREAD_MILLIS;
         assert_eq!(connection.send(&[read(SECOND)]), [Some(1)]);
+    }
+
+    #[test]
+    fn no_slot_moves_by_a_map_with_a_silent_node() {
+        let mut connection = Connection { has_silent_node: true, ..Connection::of(map(3)) };
+        assert_eq!(connection.send(&[read(SECOND)]), [None]);
+    }
+
+    #[test]
+    fn a_node_that_has_left_redirects_at_once() {
+        let (mut connection, mut left) = (Connection::of(map(3)), map(3));
+        left.places.fill(1);
+        left.nodes[0].slots = 0;
+        connection.redirects.changed_at.store(connection.now, Relaxed);
+        connection.redirects.on_cluster_port.set(left.into());
+        assert_eq!(connection.send(&[read(OWN), read(OWN)]), [Some(1); 2]);
     }
 
     #[test]
