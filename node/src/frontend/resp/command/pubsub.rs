@@ -15,7 +15,6 @@ use crate::{
     limits,
 };
 use bytes::Bytes;
-use futures::future::OptionFuture;
 use shoal_commands::effect::Subscribers as _;
 use shoal_commands::{
     acl::key_of_channel,
@@ -86,7 +85,7 @@ pub(super) async fn publish_counted(
     let patience = frontend.live.request_timeout() / PATIENCE;
     let others = frontend.bus.as_ref().map(|bus| bus.ask_audience(&message, &call, patience));
     let here = frontend.publish(&message) as u64;
-    let others = OptionFuture::from(others).await.unwrap_or_default();
+    let others = if let Some(others) = others { others.await } else { Vec::new() };
     Ok(Answer::Integer((here + others.iter().sum::<u64>()) as i64))
 }
 
