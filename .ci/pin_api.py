@@ -16,6 +16,8 @@ Json = Any
 
 CRATES = ["proto", "membership", "client", "node", "models", "sim"]
 INNER_CRATES = re.compile(r"node/\w+/src/")
+# Hidden members that were released as a part of `shoal-node`, before their types had a crate of their own.
+RELEASED_HIDDEN = {"due_at", "for_redis", "recover", "replace_in_cluster", "stay"}
 # docs/CHANGELOG.md lets these gain variants and fields. Every other enum and struct is pinned whole.
 GROWING_ENUMS = re.compile(r"shoal_(node|proto)::")
 GROWING_STRUCTS = re.compile(
@@ -54,7 +56,7 @@ def variant(tagged: Json) -> tuple[str, Json]:
 def is_internal(item: Json) -> bool:
     """Whether it is a hidden member that only serves between the node and its inner crates."""
     is_inner = INNER_CRATES.search((item["span"] or {}).get("filename", ""))
-    return bool(is_inner) and {"other": "#[doc(hidden)]"} in item["attrs"]
+    return bool(is_inner) and {"other": "#[doc(hidden)]"} in item["attrs"] and item["name"] not in RELEASED_HIDDEN
 
 
 def identifier(name: str) -> str:

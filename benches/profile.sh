@@ -25,7 +25,7 @@ shares() {
         !/%/ || /^#/ { next }
         { part = 7 }
         /tokio|futures|core::future|clock_gettime|epoll/ { part = 5 }
-        /prost|h2::|hyper|tonic|shoal_proto::(wire|convert)|replica::(link|server)/ { part = 4 }
+        /prost|h2::|hyper|tonic|shoal_proto::(wire|convert)|peers::server/ { part = 4 }
         /frontend::/ { part = 3 }
         /shoal_store::/ { part = 2 }
         /mem(move|cpy|set)|malloc|free|mi_/ { part = 6 }

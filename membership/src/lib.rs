@@ -58,6 +58,7 @@ pub mod key_rates;
 mod lateness;
 mod log_gate;
 pub mod node_info;
+mod preference_list;
 pub mod ring;
 mod secrets;
 pub mod view;

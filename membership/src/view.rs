@@ -6,9 +6,7 @@ use crate::node_info::NodeInfo;
 use crate::{Deadline, Wish, env::SystemClock, ring};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use shoal_proto::types::{
-    Databases, Fence, Generations, Keyspace, NodeId, Owners, RingRecord, Tag, Vnode, WriterId,
-};
+use shoal_proto::types::{Databases, Fence, Generations, Keyspace, NodeId, RingRecord, Tag, Vnode, WriterId};
 use std::{
     collections::BTreeMap,
     collections::BTreeSet,
@@ -68,12 +66,14 @@ impl ClusterView {
 
     /// The adopted ring record.
     #[must_use]
+    #[inline]
     pub fn record(&self) -> Option<&Arc<RingRecord>> {
         self.record.as_ref()
     }
 
     /// This node's place among the members; `None` for a gateway.
     #[must_use]
+    #[inline]
     pub fn my_index(&self) -> Option<u16> {
         self.my_index
     }
@@ -182,20 +182,6 @@ impl ClusterView {
         (0..self.members.len() as u16).filter(|member| self.member(*member).live).collect()
     }
 
-    /// The preference list of a vnode, whose answers to reads count; empty before there is a ring.
-    #[must_use]
-    #[inline]
-    pub fn owners(&self, vnode: Vnode) -> &[u16] {
-        self.record.as_ref().map_or(&[], |record| record.table().row(vnode))
-    }
-
-    /// Whether this node is among the [owners](Self::owners) of a vnode.
-    #[must_use]
-    #[inline]
-    pub fn is_owner(&self, vnode: Vnode) -> bool {
-        self.owners(vnode).iter().any(|owner| Some(*owner) == self.my_index)
-    }
-
     /// Whether the member at `index` leads only where no other owner can: it is slow, or not all members reach it.
     #[doc(hidden)]
     #[must_use]
@@ -204,52 +190,12 @@ impl ClusterView {
         self.is_slow(index) || self.with_broken_link[usize::from(index)]
     }
 
-    /// The owner that leads the atomic operations of `vnode`: the first that lives and does not [lead last](Self::leads_last).
-    #[doc(hidden)]
-    #[must_use]
-    #[inline]
-    pub fn leader(&self, vnode: Vnode) -> Option<u16> {
-        let mut living = self.owners(vnode).iter().copied().filter(|owner| self.member(*owner).live);
-        living.clone().find(|owner| !self.leads_last(*owner)).or_else(|| living.next())
-    }
-
     /// Whether any user, database or namespace edits at ONE.
     #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn has_edits_at_one(&self) -> bool {
         self.record().is_some_and(|record| record.settings().has_edits_at_one())
-    }
-
-    /// The owners of a vnode besides this node, in preference order.
-    pub fn co_owners(&self, vnode: Vnode) -> impl Iterator<Item = u16> {
-        self.owners(vnode).iter().copied().filter(|owner| Some(*owner) != self.my_index)
-    }
-
-    /// See [`RingRecord::owner_sets`]. There are none before there is a ring.
-    #[inline]
-    pub fn owner_sets(&self, vnode: Vnode) -> impl Iterator<Item = &[u16]> {
-        self.record.iter().flat_map(move |record| record.owner_sets(vnode))
-    }
-
-    /// The second of the [owner sets](Self::owner_sets).
-    #[must_use]
-    #[deprecated(note = "use `owner_sets`")]
-    pub fn counterparts(&self, vnode: Vnode) -> Option<&[u16]> {
-        self.owner_sets(vnode).nth(1)
-    }
-
-    /// Whether a vnode is on its way to other owners.
-    #[must_use]
-    #[inline]
-    pub fn is_changing(&self, vnode: Vnode) -> bool {
-        self.record.as_ref().is_some_and(|record| record.owner_sets(vnode).count() > 1)
-    }
-
-    /// All who hold a vnode: its owners, then those that are owners only before or after a change.
-    #[must_use]
-    pub fn holders(&self, vnode: Vnode) -> Owners {
-        self.record.as_ref().map(|record| record.holders(vnode)).unwrap_or_default()
     }
 
     /// What this node believes about a vnode; `None` before there is a ring.
@@ -277,23 +223,6 @@ impl ClusterView {
     #[must_use]
     pub fn flushes(&self, key: &[u8], tag: Tag) -> bool {
         self.record.as_ref().is_some_and(|record| record.settings().flushes(key, tag))
-    }
-
-    /// The vnodes this node owns, in order.
-    #[must_use]
-    pub fn my_vnodes(&self) -> Vec<Vnode> {
-        self.vnodes_where(|vnode, me| self.owners(vnode).contains(&me))
-    }
-
-    /// The vnodes this node holds, in order: those it owns, is to own, or owned until a change that still goes on.
-    #[must_use]
-    pub fn held_vnodes(&self) -> Vec<Vnode> {
-        self.vnodes_where(|vnode, me| self.holders(vnode).contains(&me))
-    }
-
-    fn vnodes_where(&self, is_mine: impl Fn(Vnode, u16) -> bool) -> Vec<Vnode> {
-        let (Some(record), Some(me)) = (&self.record, self.my_index) else { return Vec::new() };
-        (0..record.table().vnodes()).map(Vnode).filter(|vnode| is_mine(*vnode, me)).collect()
     }
 }
 

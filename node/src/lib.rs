@@ -7,7 +7,8 @@
 //!
 //! A request enters by a [`frontend`], is planned and counted by the [`coordinator`], and served by the copies of
 //! its key ([`replica`]): this node's [`store`] and, over one long-lived stream each, its peers'. [`ring`] agrees on who
-//! owns what, [`rebuild`] fills the memory of a restarted node, and [`assembly`] puts it all together.
+//! owns what, [`rebuild`] fills the memory of a restarted node, and [`assembly`] puts it all together. Most of these
+//! modules re-export an internal crate, which `docs/ARCHITECTURE.md` shows.
 //!
 //! # Embedding a node
 //!
@@ -58,52 +59,17 @@
 //! Enums, results and generated messages of this crate and of `shoal-proto` may gain variants and fields, so match them with `_`
 //! and `..`. Structs that programs fill in, such as [`NodeConfig`](config::NodeConfig), gain none.
 
-pub mod admin;
-pub mod anti_entropy;
+mod api;
 pub mod assembly;
-pub mod auth;
-pub mod config;
-pub mod coordinator;
-mod cores;
-#[doc(hidden)]
-pub mod diagnosis;
-mod doubts;
-mod failover;
-pub mod frontend;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod fuzzing;
-pub mod hot_keys;
 mod info;
-mod leadership;
-pub mod limits;
 pub mod listen;
-mod lobby;
-pub mod metrics;
-mod mutant;
-pub mod operations;
-pub mod program;
-mod pubsub;
-mod quota;
-#[doc(hidden)]
-pub mod rdb;
-pub mod rebuild;
-pub mod region;
-pub mod replica;
-mod request;
-mod request_log;
-pub mod ring;
-pub mod runtime_config;
-mod second_copies;
-mod snapshot;
-pub mod store;
-mod tasks;
-#[cfg(any(test, fuzzing))]
-mod test_support;
-pub mod timekeeper;
-pub mod tls;
-mod workers;
 
+pub use api::{
+    admin, anti_entropy, auth, config, coordinator, frontend, hot_keys, limits, metrics, operations, program,
+    rebuild, region, replica, ring, runtime_config, store, timekeeper, tls,
+};
+#[doc(hidden)]
+pub use api::{diagnosis, rdb};
 pub use assembly::{Node, NodeError, RunningNode, StartOptions, StoppedNode};
 pub use listen::Sockets;
 

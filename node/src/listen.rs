@@ -13,32 +13,31 @@ mod frames;
 #[cfg(not(madsim))]
 mod unproven;
 
+use accept::{Accepted, Adopter, Branch, Direct, accept};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
+use handshakes::Handshakes;
+use shoal_node_base::{
+    admin::ClusterInfo,
+    config::{FailoverConfig, ListenAddresses},
+    cores::{Core, Cores, pauses::Pauses},
+    limits,
+    metrics::{Connections, Metrics, SecuredFrontend},
+    tasks::Tasks,
+    tls::Tls,
+};
+use shoal_node_frontend::{
+    Authorizer, Dispatcher,
+    grpc::{CommandService, GrpcFrontend},
+    resp::{Ends, Mode, RespFrontend, SentinelFrontend, serve_in},
+};
 #[cfg(not(madsim))]
-use crate::frontend::{
+use shoal_node_frontend::{
     grpc::{budgeted::Budgeted, interceptor, permitted::Permits},
     http,
     memcached::{self, MemcachedFrontend},
     standard,
 };
-use crate::{
-    admin::ClusterInfo,
-    config::{FailoverConfig, ListenAddresses},
-    cores::{Core, Cores, pauses::Pauses},
-    frontend::{
-        Authorizer, Dispatcher,
-        grpc::{CommandService, GrpcFrontend},
-        resp::{Ends, Mode, RespFrontend, SentinelFrontend, serve_in},
-    },
-    limits,
-    metrics::{Connections, Metrics, SecuredFrontend},
-    region::RegionService,
-    replica::ReplicaService,
-    tasks::Tasks,
-    tls::Tls,
-};
-use accept::{Accepted, Adopter, Branch, Direct, accept};
-use futures::{Stream, StreamExt as _, stream::BoxStream};
-use handshakes::Handshakes;
+use shoal_node_replica::{ReplicaService, region::RegionService};
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, admin::v1::config_server::ConfigServer,
     admin::v1::databases_server::DatabasesServer, admin::v1::members_server::MembersServer,
@@ -130,32 +129,6 @@ fn reason(error: &io::Error) -> String {
         io::ErrorKind::AddrInUse => "the port is already in use".into(),
         io::ErrorKind::AddrNotAvailable => "the address does not belong to this machine".into(),
         _ => error.to_string(),
-    }
-}
-
-#[cfg(not(madsim))]
-impl ListenAddresses {
-    /// Distinct free ports on 127.0.0.1 for `NODES` nodes, without memcached. Start the nodes at once: until then, another
-    /// program may take a port.
-    ///
-    /// # Errors
-    /// When the system has no free port or file descriptor.
-    pub fn free<const NODES: usize>() -> io::Result<[Self; NODES]> {
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut nodes = [Self { resp: any, http: any, grpc: any, gossip: any, memcached: None }; NODES];
-        // The sockets stay open until the end, so that no port is chosen twice.
-        let (mut listeners, mut gossip_sockets) = (Vec::new(), Vec::new());
-        for node in &mut nodes {
-            for address in [&mut node.resp, &mut node.http, &mut node.grpc] {
-                let listener = std::net::TcpListener::bind(any)?;
-                *address = listener.local_addr()?;
-                listeners.push(listener);
-            }
-            let socket = std::net::UdpSocket::bind(any)?;
-            node.gossip = socket.local_addr()?;
-            gossip_sockets.push(socket);
-        }
-        Ok(nodes)
     }
 }
 
@@ -580,16 +553,6 @@ fn keep_alive(stream: &TcpStream, time: Option<std::time::Duration>) {
     let interval = (time / 3).max(std::time::Duration::from_secs(1));
     let keepalive = socket2::TcpKeepalive::new().with_time(time).with_interval(interval).with_retries(3);
     let _ = socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive);
-}
-
-/// Who is connected, for the services behind the gRPC frontend.
-#[cfg(not(madsim))]
-impl tonic::transport::server::Connected for crate::tls::Stream<tokio::net::TcpStream> {
-    type ConnectInfo = tonic::transport::server::TcpConnectInfo;
-
-    fn connect_info(&self) -> Self::ConnectInfo {
-        self.socket().connect_info()
-    }
 }
 
 /// Has `serve` see to every connection until shutdown, and waits until each has ended or is cut off.

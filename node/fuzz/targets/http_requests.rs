@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| shoal_node::fuzzing::http_requests(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| shoal_node_frontend::fuzzing::http_requests(data));

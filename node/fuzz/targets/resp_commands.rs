@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| shoal_node::fuzzing::resp_commands(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| shoal_node_frontend::fuzzing::resp_commands(data));

@@ -1,6 +1,6 @@
 #![no_main]
 
-#[path = "../../src/cli/settings/mod.rs"]
+#[path = "../../cli/settings/mod.rs"]
 #[allow(dead_code, unused_imports)]
 mod settings;
 

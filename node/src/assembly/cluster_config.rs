@@ -1,7 +1,7 @@
 //! Applies the cluster's settings, users, quotas and libraries to the parts of a node.
 
 use super::core::Core;
-use crate::frontend::resp::RespFrontend;
+use shoal_node_frontend::resp::RespFrontend;
 use std::sync::Arc;
 
 /// Applies those of the stored record now, and those of each later record before the node acknowledges it.

@@ -5,28 +5,32 @@ use super::{
     resume::{Start, UnspentSnapshot, resume},
     upkeep::{expire, resize, retry_saves, write_flash},
 };
-use crate::{
-    anti_entropy::AntiEntropy,
-    auth::Auth,
-    config::{NodeConfig, OnLoss},
-    coordinator::{Coordinator, CoordinatorConfig, Hints},
-    cores::Cores,
-    doubts,
-    failover::{Failover, Probes},
-    leadership::Leadership,
-    limits,
-    metrics::Metrics,
-    rebuild::{Rebuild, RebuildConfig},
-    region::Regions,
-    replica::{Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
-    ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
-    runtime_config::RuntimeConfig,
-    second_copies,
-    timekeeper::Timekeeper,
-    workers::{Worker, Workers},
-};
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, Env, HybridClock, NodeInfo, gossip::Gossip};
+use shoal_node_base::{
+    auth::Auth,
+    config::{NodeConfig, OnLoss},
+    cores::Cores,
+    limits,
+    metrics::Metrics,
+    runtime_config::RuntimeConfig,
+    workers::{Worker, Workers},
+};
+use shoal_node_coordinator::{
+    Coordinator, CoordinatorConfig, Hints,
+    failover::{Failover, Probes},
+};
+use shoal_node_replica::{
+    Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates,
+    anti_entropy::AntiEntropy,
+    full_cache::{doubts, second_copies},
+    handshake::Identity,
+    leadership::Leadership,
+    rebuild::{Rebuild, RebuildConfig},
+    region::Regions,
+    ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
+    timekeeper::Timekeeper,
+};
 use shoal_proto::types::{NodeState, Trust, Vnode};
 use std::{
     sync::{Arc, OnceLock},

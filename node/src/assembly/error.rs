@@ -1,7 +1,8 @@
 //! Why a node does not run.
 
-use crate::{listen::BindError, ring::LearnError};
+use crate::listen::BindError;
 use shoal_membership::{StateError, gossip::GossipError};
+use shoal_node_replica::ring::LearnError;
 use shoal_proto::types::NodeId;
 use std::net::SocketAddr;
 

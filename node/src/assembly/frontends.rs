@@ -2,22 +2,21 @@
 
 use super::core::Core;
 use crate::{
-    auth::Auth,
-    config::NodeConfig,
-    frontend::{
-        Authorizer, Dispatcher,
-        grpc::GrpcFrontend,
-        resp::{RespCounters, RespFrontend, SentinelFrontend, Tracker},
-    },
     info::{NodeFacts, Parts},
     listen::{FrontendParts, Services},
-    metrics::{Connections, FrontendName},
-    pubsub::Bus,
-    region::RegionService,
-    replica::{InboundLinks, ReplicaService, Replicas, Reporter},
-    store::Listener,
 };
 use shoal_membership::{Env, gossip::Gossip};
+use shoal_node_base::{
+    auth::Auth,
+    config::NodeConfig,
+    metrics::{Connections, FrontendName},
+};
+use shoal_node_frontend::{
+    Authorizer, Dispatcher,
+    grpc::GrpcFrontend,
+    resp::{RespCounters, RespFrontend, SentinelFrontend},
+};
+use shoal_node_replica::{InboundLinks, ReplicaService, Replicas, Reporter, region::RegionService};
 use std::sync::{Arc, Weak};
 use tokio_util::sync::CancellationToken;
 
@@ -104,7 +103,7 @@ pub(super) fn services(
     let sentinel =
         SentinelFrontend::new(core.failover.clone(), gate(FrontendName::Resp), info.clone(), live.clone());
     let sentinel = Arc::new(sentinel);
-    local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
+    shoal_node_frontend::report_changes(coordinator, resp.tracker());
     (
         Services {
             replica,
@@ -119,25 +118,4 @@ pub(super) fn services(
         },
         info,
     )
-}
-
-/// Passes on what the store tells of changes to the clients of the RESP frontend.
-pub(super) struct Changes(pub(super) Arc<Tracker>, pub(super) Arc<Bus>);
-
-impl Listener for Changes {
-    fn listens(&self) -> bool {
-        self.0.listens()
-    }
-
-    fn changed(&self, hash: u64, key: &[u8]) {
-        self.0.changed(hash, key);
-    }
-
-    fn expired(&self, key: &[u8]) {
-        self.1.expired(key);
-    }
-
-    fn fields_expired(&self, key: &[u8]) {
-        self.1.fields_expired(key);
-    }
 }

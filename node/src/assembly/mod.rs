@@ -7,27 +7,25 @@ mod frontends;
 mod quotas;
 mod resume;
 mod running;
-#[cfg(any(test, fuzzing))]
-pub(crate) mod testing;
 mod upkeep;
 
 pub use error::NodeError;
 pub use running::{RunningNode, StoppedNode};
 
 use self::{core::Core, resume::UnspentSnapshot};
-use crate::{
-    config::{FailoverConfig, NodeConfig},
-    listen::{Security, Sockets},
-    region::RegionConfig,
-    store::{FlashConfig, MemoryPolicy},
-    workers::Worker,
-};
+use crate::listen::{Security, Sockets};
 use futures::future::BoxFuture;
 use shoal_membership::{
     Env,
     gossip::{Gossip, GossipSettings},
 };
+use shoal_node_base::{
+    config::{FailoverConfig, NodeConfig},
+    workers::Worker,
+};
+use shoal_node_replica::region::RegionConfig;
 use shoal_proto::types::Database;
+use shoal_store::{FlashConfig, MemoryPolicy};
 
 /// The server as a library call.
 pub struct Node;
@@ -106,7 +104,7 @@ impl StartOptions {
 
 impl Node {
     /// Starts a node on bound sockets. It serves at once; it is ready when
-    /// [`ClusterInfo::is_ready`](crate::admin::ClusterInfo::is_ready) says so.
+    /// [`ClusterInfo::is_ready`](shoal_node_base::admin::ClusterInfo::is_ready) says so.
     ///
     /// # Errors
     /// When its state, its configuration or its sockets do not allow it.

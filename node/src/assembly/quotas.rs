@@ -1,13 +1,10 @@
 //! The worker that measures the usage of quotas in the store, and exchanges it with all nodes.
 
-use crate::{
-    limits,
-    pubsub::{Audience, Bus},
-    quota::Quotas,
-    replica::LocalReplica,
-};
 use bytes::Bytes;
 use shoal_membership::ClusterView;
+use shoal_node_base::{limits, quota::Quotas};
+use shoal_node_coordinator::pubsub::Bus;
+use shoal_node_replica::LocalReplica;
 use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -48,11 +45,4 @@ fn usage(local: &LocalReplica, view: &ClusterView, copies: u64) -> Vec<u64> {
     }
     vnodes.retain(|vnode| view.owners(*vnode).first().copied() == view.my_index());
     local.store.prefix_bytes(&vnodes).into_iter().map(|bytes| bytes * copies).collect()
-}
-
-impl Audience for Quotas {
-    fn deliver(&self, report: &Message) -> usize {
-        self.receive(report);
-        0
-    }
 }

@@ -5,17 +5,15 @@
 //! back both: only the co-owners can tell that (`rebuild/resumed.rs`).
 
 use super::{NodeError, StartOptions};
-use crate::{
-    config::NodeConfig,
-    limits, mutant,
-    region::RegionConfig,
-    runtime_config::RuntimeConfig,
-    snapshot::{self, KnownTime, Resumed, SnapshotError},
-    store::{Store, StoreConfig},
-};
 use rand::Rng as _;
 use shoal_membership::{Env, hooks::sometimes};
+use shoal_node_base::{config::NodeConfig, limits, mutant, runtime_config::RuntimeConfig};
+use shoal_node_replica::{
+    region::RegionConfig,
+    snapshot::{self, KnownTime, Resumed, SnapshotError},
+};
 use shoal_proto::types::{NodeState, UnixMillis};
+use shoal_store::{Store, StoreConfig};
 use std::io::ErrorKind;
 
 /// A start that has been counted.

@@ -1,24 +1,21 @@
 //! A node at work, and the order in which it stops.
 
 use super::{NodeError, core::Core};
-use crate::{
-    admin::ClusterInfo,
-    auth::Auth,
-    coordinator::Coordinator,
-    frontend::resp::RespFrontend,
-    info::NodeFacts,
-    leadership::RENEWAL,
-    limits, rebuild,
-    replica::LocalReplica,
-    runtime_config::RuntimeConfig,
-    second_copies,
-    snapshot::{self, KnownTime},
-    tasks::Tasks,
-};
+use crate::info::NodeFacts;
 use futures::future::join_all;
 use shoal_membership::{
     env::SnapshotFile,
     gossip::{Gossip, GossipEvent},
+};
+use shoal_node_base::{admin::ClusterInfo, auth::Auth, limits, runtime_config::RuntimeConfig, tasks::Tasks};
+use shoal_node_coordinator::Coordinator;
+use shoal_node_frontend::resp::RespFrontend;
+use shoal_node_replica::{
+    LocalReplica,
+    full_cache::second_copies,
+    leadership::RENEWAL,
+    rebuild,
+    snapshot::{self, KnownTime},
 };
 use shoal_peer::message::AnnounceStop;
 use shoal_proto::types::{Entry, Key, Vnode};
@@ -194,7 +191,7 @@ impl RunningNode {
     /// What stopping now would risk, beside the members that are about to stop. After `None` they count this node among those, so it
     /// has to stop.
     #[doc(hidden)]
-    pub async fn claim_stop(&self) -> Option<crate::admin::StopRisk> {
+    pub async fn claim_stop(&self) -> Option<shoal_node_base::admin::StopRisk> {
         if let Some(risk) = self.info.stop_risk() {
             return Some(risk);
         }

@@ -1,6 +1,7 @@
 //! Workers that keep the store within its limits, and the state file up to date.
 
-use crate::{cores::Ticks, mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
+use shoal_node_base::{cores::Ticks, mutant, runtime_config::RuntimeConfig};
+use shoal_node_replica::LocalReplica;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 

@@ -1,7 +1,7 @@
 //! Pure: how far a change of members has come.
 
-use crate::admin::{ChangeProgress, NodeReport};
 use shoal_membership::ring::change;
+use shoal_node_base::admin::{ChangeProgress, NodeReport};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,13 +19,13 @@ pub(super) fn progress(
         vnodes += gained;
         left += stats.map_or(gained, |it| it.vnodes_owned.saturating_sub(it.vnodes_ready).min(gained));
     }
-    ChangeProgress { vnodes, vnodes_done: vnodes - left, left: (lasted * left).checked_div(vnodes - left) }
+    ChangeProgress::new(vnodes, vnodes - left, (lasted * left).checked_div(vnodes - left))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::view_of;
+    use shoal_node_base::testing::view_of;
     use shoal_proto::types::{Member, NodeStats};
 
     #[test]
@@ -36,10 +36,7 @@ mod tests {
             change::join(record, Member { node_id: node_id.clone(), ..record.members()[0].clone() }, 3)
                 .unwrap();
         let minute = Duration::from_secs(60);
-        assert_eq!(
-            progress(&begun, &BTreeMap::new(), minute),
-            ChangeProgress { vnodes: 12, vnodes_done: 0, left: None }
-        );
+        assert_eq!(progress(&begun, &BTreeMap::new(), minute), ChangeProgress::new(12, 0, None));
         let stats = NodeStats { vnodes_owned: 12, vnodes_ready: 3, ..NodeStats::default() };
         let reports = [(node_id, NodeReport { stats, ..NodeReport::default() })].into();
         assert_eq!(progress(&begun, &reports, minute).left, Some(3 * minute));

@@ -2,8 +2,9 @@
 //!
 //! `status`, the health routes, the page, the metrics and the log all go by [`usable`].
 
-use crate::{admin::StopRisk, limits, mutant, replica::LocalReplica};
 use shoal_membership::{ClusterView, ring::change::meets_every_quorum};
+use shoal_node_base::{admin::StopRisk, limits, mutant};
+use shoal_node_replica::LocalReplica;
 use shoal_proto::types::{Consistency, Member, NodeId, Vnode};
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ fn usable(view: &ClusterView, reached: BTreeSet<u16>) -> BTreeSet<u16> {
     reached.into_iter().filter(votes).collect()
 }
 
-/// See [`crate::admin::ClusterInfo::keys_without_quorum`].
+/// See [`shoal_node_base::admin::ClusterInfo::keys_without_quorum`].
 pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
     keys_without_quorum_among(view, view.living())
 }
@@ -112,8 +113,8 @@ pub(crate) fn stop_risk_beside(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{cluster_of, handing_over, node_id};
     use shoal_membership::{Cluster, NodeInfo};
+    use shoal_node_base::testing::{cluster_of, handing_over, node_id};
 
     fn own_risk(cluster: &Cluster) -> Option<StopRisk> {
         stop_risk(&cluster.view(), |member| member.node_id == node_id(0))
@@ -149,9 +150,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_owner_is_needed_until_another_has_resolved_its_doubts() {
-        let nodes = crate::assembly::testing::TestNode::cluster(3, 3).await;
+        let nodes = shoal_node_coordinator::testing::TestNode::cluster(3, 3).await;
         let (local, owner) = (&nodes[0].replicas().local, nodes[1].id());
-        let (doubts, page) = (&local.vnodes.doubts, crate::test_support::doubt_about(local, owner, "*"));
+        let (doubts, page) =
+            (&local.vnodes.doubts, shoal_node_replica::testing::doubt_about(local, owner, "*"));
         local.keep_doubts(owner, page.clone());
         assert!(risk_of_doubts(local).is_some());
         local.end_doubts(owner, &page);

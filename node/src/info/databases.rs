@@ -1,9 +1,10 @@
 //! Describes the single-slot databases. Their leaders tell their sizes.
 
 use super::NodeFacts;
-use crate::{admin::SingleSlotDatabase, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ring;
+use shoal_node_base::admin::SingleSlotDatabase;
+use shoal_node_replica::Replicas;
 use shoal_peer::message::CountKeys;
 use shoal_proto::types::{Database, Keyspace, NodeId};
 use std::time::Duration;
@@ -23,7 +24,7 @@ impl NodeFacts {
             let owners = Vec::from_iter(owners.into_iter().map(|owner| view.member(owner).node_id.clone()));
             let leader = owners.first()?.clone();
             Some(async move {
-                SingleSlotDatabase { database, slot, owners, keys: self.keys_at(&leader, keyspace).await }
+                SingleSlotDatabase::new(database, slot, owners, self.keys_at(&leader, keyspace).await)
             })
         });
         join_all(described).await

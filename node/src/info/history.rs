@@ -1,6 +1,6 @@
 //! Pure: a node's requests of the last seconds by protocol and level, and of the last minutes as a whole.
 
-use crate::{
+use shoal_node_base::{
     diagnosis::{
         traffic::{Moment, Sum},
         wire::RequestCounts,

@@ -46,8 +46,8 @@ impl Incidents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{cluster_of, node_id};
     use shoal_membership::NodeInfo;
+    use shoal_node_base::testing::{cluster_of, node_id};
 
     #[test]
     fn restarts_and_losses_add_up_and_are_forgotten() {

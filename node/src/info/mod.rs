@@ -16,27 +16,6 @@ mod traffic;
 mod troubles;
 mod vitals;
 
-use crate::{
-    admin::{
-        ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeAddress, NodeReport, NodeStats, NodeStatus,
-        PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, TierStats, Topology, TopologyNode,
-        WorkerStatus,
-    },
-    auth::Auth,
-    coordinator::{Hints, HotSpots},
-    diagnosis::{Diagnosis, traffic::Moment, wire::NodeTraffic},
-    failover::Failover,
-    frontend::resp::RespCounters,
-    limits,
-    metrics::{self, Connections, Load, Metrics},
-    region::Regions,
-    replica::{InboundLinks, LocalReplica, Peers, Reporter, pacing::rest_after},
-    request_log::Samples,
-    runtime_config::RuntimeConfig,
-    timekeeper::Timekeeper,
-    tls::Tls,
-    workers::Workers,
-};
 use bytes::Bytes;
 use checks::stop_risk;
 pub(crate) use checks::stop_risk_beside;
@@ -54,6 +33,26 @@ use shoal_membership::{
         self,
         table::{self, OwnedSlots},
     },
+};
+use shoal_node_base::{
+    admin::{
+        ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeAddress, NodeReport, NodeStats, NodeStatus,
+        PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, TierStats, Topology, TopologyNode,
+        WorkerStatus,
+    },
+    auth::Auth,
+    diagnosis::{Diagnosis, traffic::Moment, wire::NodeTraffic},
+    limits,
+    metrics::{self, Connections, Load, Metrics},
+    request_log::Samples,
+    runtime_config::RuntimeConfig,
+    tls::Tls,
+    workers::Workers,
+};
+use shoal_node_coordinator::{Hints, HotSpots, failover::Failover};
+use shoal_node_frontend::resp::RespCounters;
+use shoal_node_replica::{
+    InboundLinks, LocalReplica, Peers, Reporter, pacing::rest_after, region::Regions, timekeeper::Timekeeper,
 };
 use shoal_peer::message::{GetTierStats, Period, Symptoms, Troubles, Vitals};
 use shoal_proto::types::{DATABASES, Keyspace, KeyspaceSize, Member, NodeId, Vnode};
@@ -485,7 +484,7 @@ impl ClusterInfo for NodeFacts {
         outages::slow_members(&self.parts.cluster.view()).cloned().collect()
     }
 
-    fn change_progress(&self) -> BoxFuture<'_, Option<crate::admin::ChangeProgress>> {
+    fn change_progress(&self) -> BoxFuture<'_, Option<shoal_node_base::admin::ChangeProgress>> {
         Box::pin(async {
             let record = self.parts.cluster.view().record().filter(|it| it.handover().is_some())?.clone();
             let (_, since) = self.parts.local.vnodes.standing.lock().change?;
@@ -611,7 +610,7 @@ fn address(view: &ClusterView, node_id: &NodeId) -> NodeAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::cluster_of;
+    use shoal_node_base::testing::cluster_of;
 
     #[test]
     fn a_new_node_waits_a_while_for_gossip_about_every_member() {

@@ -1,12 +1,12 @@
 //! What is wrong with a node, with the node as the subject.
 
 use super::{NodeFacts, Parts};
-use crate::{
+use shoal_membership::{ClusterView, LogGate};
+use shoal_node_base::{
     diagnosis::{AWAITS_CALL, FewCopies},
     limits,
     metrics::Connections,
 };
-use shoal_membership::{ClusterView, LogGate};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::Instant;
 

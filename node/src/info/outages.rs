@@ -27,7 +27,7 @@ enum Seen {
     Down { since: Duration },
 }
 
-/// See [`crate::admin::ClusterInfo::slow_members`].
+/// See [`shoal_node_base::admin::ClusterInfo::slow_members`].
 pub(super) fn slow_members(view: &ClusterView) -> impl Iterator<Item = &NodeId> {
     view.members().iter().zip(0..).filter(|(_, index)| view.is_slow(*index)).map(|(it, _)| &it.node_id)
 }
@@ -102,7 +102,7 @@ impl Outages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{cluster_of, node_id};
+    use shoal_node_base::testing::{cluster_of, node_id};
     use shoal_proto::types::OwnerTable;
 
     #[test]
@@ -119,7 +119,9 @@ mod tests {
     #[test]
     fn a_vnode_counts_once_half_of_its_owners_are_away() {
         let table = OwnerTable::new(3, vec![0, 1, 2, 1, 2, 3, 2, 3, 4, 3, 4, 0]).unwrap();
-        let share = |away: &[u16]| crate::admin::share_without_quorum(&table, |owner| !away.contains(&owner));
+        let share = |away: &[u16]| {
+            shoal_node_base::admin::share_without_quorum(&table, |owner| !away.contains(&owner))
+        };
         assert_eq!([share(&[2]), share(&[0, 1]), share(&[2, 3]), share(&[0, 2, 3])], [0.0, 0.25, 0.5, 1.0]);
     }
 }

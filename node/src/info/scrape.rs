@@ -1,12 +1,12 @@
 //! Every number that a scrape reads off the parts of the node.
 
 use super::Parts;
-use crate::{
+use shoal_membership::ring;
+use shoal_node_base::{
     admin::NodeStats,
     metrics::{Connections, Ending, Family, Value},
-    store::{EvictionPolicy, Store},
 };
-use shoal_membership::ring;
+use shoal_store::{EvictionPolicy, Store};
 use std::sync::Arc;
 
 /// All of them, as of now.
@@ -26,7 +26,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         membership(parts),
         clocks(parts),
         peers(parts),
-        crate::region::families(parts.regions.as_deref()),
+        shoal_node_replica::region::families(parts.regions.as_deref()),
         gossip(parts),
         tls(parts),
     ]

@@ -1,14 +1,12 @@
 //! Asks every other node how it is.
 
-use crate::{
-    limits,
-    replica::{Done, Peers, ReplicaRequest},
-};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared, join_all},
 };
 use parking_lot::Mutex;
+use shoal_node_base::limits;
+use shoal_node_replica::{Done, Peers, ReplicaRequest};
 use shoal_peer::message::Call;
 use shoal_proto::types::{NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
 use std::{collections::BTreeMap, sync::Arc};

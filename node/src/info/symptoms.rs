@@ -1,12 +1,12 @@
 //! Gathers the facts of a diagnosis. Other nodes are asked only when an operator asks this one.
 
 use super::{NodeFacts, Parts, checks::keys_without_quorum_among, survey::call_each};
-use crate::{
+use futures::future::join3;
+use shoal_node_base::{
     admin::{ClusterInfo as _, NodeStatus},
     diagnosis::{Details, Diagnosis, Facts, FewCopies, Node, WeakSpot},
     metrics::Family,
 };
-use futures::future::join3;
 use shoal_peer::message::{GetSymptoms, GetTroubles, GetVitals, Symptoms};
 use shoal_proto::types::NodeId;
 

@@ -1,6 +1,6 @@
 //! The metrics of compression and flash, and of where hits lay.
 
-use crate::metrics::{Family, Value};
+use shoal_node_base::metrics::{Family, Value};
 use shoal_proto::types::TierStats;
 
 pub(super) fn families(stats: &TierStats) -> Vec<Family> {

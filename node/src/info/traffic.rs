@@ -1,14 +1,14 @@
 //! Gathers what `shoal top` and the charts of the page show. Other nodes are asked only when an operator asks this one.
 
 use super::{NodeFacts, history, survey::call_each};
-use crate::{
+use prost::Message as _;
+use shoal_node_base::{
     admin::ClusterInfo as _,
     diagnosis::{traffic::Moment, wire},
     limits,
-    replica::Reporter as _,
     request_log::{Caller, Entry, shown_key},
 };
-use prost::Message as _;
+use shoal_node_replica::Reporter as _;
 use shoal_peer::message::{GetHistory, GetTraffic};
 use shoal_proto::types::UnixMillis;
 use std::cmp::Reverse;

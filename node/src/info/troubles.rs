@@ -1,12 +1,12 @@
 //! Takes the readings by which this node judges itself.
 
 use super::{NodeFacts, Parts};
-use crate::{
+use shoal_membership::{ClusterView, node_info::RingDigest};
+use shoal_node_base::{
     admin::ClusterInfo as _,
     diagnosis::{Counts, Readings, SLOW_READ},
     metrics::Refused,
 };
-use shoal_membership::{ClusterView, node_info::RingDigest};
 use shoal_peer::message::Troubles;
 use shoal_proto::types::RegionStatus;
 use std::{collections::VecDeque, time::Duration};
@@ -102,7 +102,7 @@ impl NodeFacts {
             uptime,
             certificate_left: tls
                 .as_ref()
-                .filter(|tls| tls.due_at(crate::diagnosis::EXPIRES_SOON) <= now.as_secs())
+                .filter(|tls| tls.due_at(shoal_node_base::diagnosis::EXPIRES_SOON) <= now.as_secs())
                 .map(|tls| Duration::from_secs(tls.expires_at()).saturating_sub(now)),
             regions,
             misses_members: cluster.view().members().iter().any(|member| !member.live),
@@ -138,8 +138,8 @@ impl NodeFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{cluster_of, node_id};
     use shoal_membership::NodeInfo;
+    use shoal_node_base::testing::{cluster_of, node_id};
     use shoal_proto::types::Phase;
 
     #[test]

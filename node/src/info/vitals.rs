@@ -1,7 +1,7 @@
 //! Gathers this node's [`Vitals`].
 
 use super::{NodeFacts, Parts};
-use crate::{
+use shoal_node_base::{
     diagnosis::CREDENTIALS,
     metrics::{Connections, Ending, HandshakeFailure, Refused},
 };

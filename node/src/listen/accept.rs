@@ -2,7 +2,7 @@
 //! is handed on.
 
 use super::{Core, bound_unsent, handshakes::Handshakes, has_files_for, take_backlog};
-use crate::{
+use shoal_node_base::{
     cores::{pauses::Pauses, permits::Permit},
     limits,
     metrics::SecuredFrontend,

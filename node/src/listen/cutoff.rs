@@ -1,11 +1,8 @@
 //! Ends the connections of the gRPC port that outlast a stop or their permit. The library owns their tasks, so their sockets have to fail.
 
-use crate::{
-    cores::permits::Permit,
-    frontend::grpc::permitted::{Listed, Permits},
-    limits,
-};
 use futures::{StreamExt as _, stream};
+use shoal_node_base::{cores::permits::Permit, limits};
+use shoal_node_frontend::grpc::permitted::{Listed, Permits};
 use shoal_peer::Socket;
 use std::{
     io::{self, IoSlice},

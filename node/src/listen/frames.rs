@@ -4,16 +4,16 @@
 //! a member out.
 
 use super::cutoff::Cutoff;
-use crate::{
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, future::ready};
+use shoal_node_base::{
     cores::{Cores, permits::Permit},
-    frontend::{grpc::GrpcFrontend, places::Placed},
     limits,
     lobby::{Lobby, Ticket},
     metrics::Connections,
-    replica::ReplicaService,
 };
-use bytes::Bytes;
-use futures::{Stream, StreamExt as _, future::ready};
+use shoal_node_frontend::{grpc::GrpcFrontend, places::Placed};
+use shoal_node_replica::ReplicaService;
 use shoal_peer::{PREFACE, Socket};
 use shoal_proto::frames::PREFACE as CLIENT_PREFACE;
 use std::{io, sync::Arc};

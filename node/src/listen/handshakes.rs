@@ -1,14 +1,13 @@
 //! TLS handshakes of one frontend: each in a task of its own, and none for long.
 
 use super::{Core, accept::Handover};
-use crate::{
-    cores::permits::Holder,
+use parking_lot::Mutex;
+use shoal_node_base::{
     limits,
     lobby::{Lobby, Ticket},
     metrics::{HandshakeFailure, Metrics, SecuredFrontend},
     tls::{self, Revocable, Stream, Tls},
 };
-use parking_lot::Mutex;
 use shoal_peer::Socket;
 use std::{
     io,
@@ -50,12 +49,6 @@ impl Logged {
         let passes = self.0.len() < LOGGED_REASONS && self.0.iter().all(|(known, _)| *known != reason);
         self.0.extend(passes.then_some((reason, now)));
         passes
-    }
-}
-
-impl Revocable for Holder {
-    fn revoke(&self) {
-        self.withdraw();
     }
 }
 

@@ -1,9 +1,10 @@
 //! What peers may send before they have proven themselves: the messages of a handshake and no more.
 
-use crate::{limits, replica::Proof};
 use futures::StreamExt as _;
 use http::Request;
 use http_body_util::{BodyStream, StreamBody};
+use shoal_node_base::limits;
+use shoal_node_replica::Proof;
 use std::task::{Context, Poll};
 use tonic::{Status, body::Body, codegen::Service, server::NamedService};
 

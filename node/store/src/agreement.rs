@@ -3,11 +3,9 @@
 use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
-    doubts::Doubts,
+    eviction::{doubts::Doubts, policy::Spared, roles::Roles},
     occupancy::Occupancy,
-    policy::Spared,
     regions,
-    roles::Roles,
     watermarks::Marks,
 };
 use shoal_membership::hooks::CopyReports;

@@ -19,12 +19,12 @@ use super::{
     links::{Chain, Ends},
     list::last_change,
     order::{CHAINS, GUARDED, INHERITED, LISTS, Order, STUBS, TOMBSTONES},
-    policy::SPARED,
     record::{
         self, Fields, Kind,
         short::{self, Basis},
     },
 };
+use crate::eviction::policy::SPARED;
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -13,7 +13,7 @@
 //! - A key holds a value or a tombstone (deleted or expired), and only ever moves up in the order of versions, until it is
 //!   evicted or its tombstone is dropped.
 //! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it: see
-//!   `shard/tombstones.rs`. Where the policy spares keys, some writes may exceed the limit: see `shard/admission.rs`.
+//!   `shard/tombstones.rs`. Where the policy spares keys, some writes may exceed the limit: see `shard/eviction/admission.rs`.
 //! - No value is returned past its expiry; time is an argument.
 //! - A cold string may be compressed (`compression.rs`), or leave a [`Stub`] and move to `flash/`. The methods that return whole
 //!   entries never wait for flash, so they treat a value there as evicted.
@@ -27,7 +27,7 @@
 //! - **Shards.** A store has at least 8 shards, so that threads rarely wait, unless that leaves less than 16 MiB to each. A
 //!   shard can grow to 96 MiB when the limit is raised.
 //! - **Large entries.** If a lowered limit makes a shard's share smaller than an entry, the other shards lend it the room.
-//!   There is one such loan at a time. Collections beyond one message always borrow their room: see `long/room.rs`.
+//!   There is one such loan at a time. Collections beyond one message always borrow their room: see `long/borrowing.rs`.
 //!
 //! An eviction record takes 32 bytes, 40 with an expiry, and a cell of the index. It speaks only for a key that is not held:
 //! older writes are refused as superseded, the same version counts as held, a newer one replaces it. A record from another
@@ -62,21 +62,18 @@ mod agreement;
 mod arena;
 mod bits;
 mod body;
-mod bursts;
 mod census;
 mod class;
 mod cold;
 mod compaction;
 mod compression;
-mod copies;
 mod digest;
-mod doubts;
 mod effort;
 mod entries;
+mod eviction;
 mod fault;
 mod flash;
 mod found;
-mod holders;
 mod index;
 pub mod limits;
 mod links;
@@ -84,29 +81,19 @@ mod list;
 mod listener;
 mod loan;
 mod long;
-mod losses;
 mod occupancy;
 mod order;
-mod policy;
-mod popularity;
 mod prefetch;
 mod prefixes;
 mod read_times;
 mod reads;
-mod recency;
-mod recent_hits;
 mod record;
-mod refetch;
 mod regions;
-mod roles;
-mod room;
 mod scan;
 mod shard;
 mod shards;
 mod shares;
-mod slack;
 mod snapshot;
-mod spared;
 mod stats;
 mod totals;
 mod upkeep;
@@ -120,24 +107,26 @@ mod tests;
 
 pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
-pub use copies::Hits;
 pub use digest::Digest;
-pub use doubts::InDoubt;
+#[doc(hidden)]
+pub use eviction::holders::Holders;
+#[doc(hidden)]
+pub use eviction::spared::Footprint;
+pub use eviction::{
+    copies::Hits,
+    doubts::InDoubt,
+    policy::{EvictionPolicy, MemoryPolicy},
+    recency::{Heir, Recency},
+    refetch::Refetch,
+    roles::Role,
+};
 pub use flash::{FlashConfig, FlashDevice, FlashFile, FlashState, Loads};
 pub use found::Found;
-#[doc(hidden)]
-pub use holders::Holders;
 pub use list::{List, Wanted};
 pub use listener::Listener;
-pub use policy::{EvictionPolicy, MemoryPolicy};
 pub use reads::Purpose;
-pub use recency::{Heir, Recency};
-pub use refetch::Refetch;
-pub use roles::Role;
 pub use shard::{Seen, Sight};
 pub use snapshot::{Compressed, Restore, RoomSince, SavedPage};
-#[doc(hidden)]
-pub use spared::Footprint;
 pub use stats::{EvictedFor, Refused, StoreStats};
 #[doc(hidden)]
 pub use walks::Scanned;
@@ -147,16 +136,15 @@ pub use writes::{PutOutcome, weight};
 use agenda::Agenda;
 use agreement::Agreement;
 use digest::{Bucket, Digests};
+use eviction::{policy::steering::Steering, slack::Slack};
 use limits::TAG_BUCKET;
 use listener::Listening;
 use loan::Loan;
 use parking_lot::{Mutex, MutexGuard};
-use policy::steering::Steering;
 use shard::{Layout, Place, Shard};
 use shards::Shards;
 use shares::{shard_count, shard_limits};
 use shoal_proto::types::{Key, TierStats, Vnode};
-use slack::Slack;
 use std::{
     sync::{
         Arc, OnceLock,

@@ -22,7 +22,7 @@ use shoal_proto::types::UnixMillis;
 /// Lists that order entries for eviction.
 pub(super) const LISTS: usize = 10;
 /// Behind those of the policy: the tombstones and eviction records that may be dropped for room, the first to come last.
-pub(super) const TOMBSTONES: usize = super::policy::LISTS;
+pub(super) const TOMBSTONES: usize = crate::eviction::policy::LISTS;
 /// The stubs of values on flash.
 pub(super) const STUBS: usize = TOMBSTONES + 1;
 /// The tombstones and eviction records that stay until they are settled.

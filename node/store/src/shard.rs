@@ -1,24 +1,14 @@
 //! Pure: one shard, which holds the keys of a range of hashes.
 
-mod admission;
 mod cooling;
-mod copies;
-mod doubts;
-mod edited;
-mod eviction_records;
+mod eviction;
 mod fates;
-mod hits;
 mod imports;
 mod keyspaces;
 mod listing;
-mod locks;
-mod losses;
 mod reads;
-mod recency;
-mod refetch;
 mod renewal;
 mod seen;
-mod shedding;
 mod snapshot;
 mod stubs;
 mod tombstones;
@@ -41,26 +31,25 @@ use super::{
     flash::Flash,
     index::Index,
     listener::Listening,
-    losses::Losses,
     order::{GUARDED, INHERITED, STUBS, TOMBSTONES},
-    policy::{
-        FirstReads, Policy, SPARED, Spared,
-        steering::{Sample, Uses},
-    },
     prefixes::PrefixBytes,
     read_times::ReadTimes,
     record::{self, Fields, Kind},
     scan::Page,
-    slack::Slack,
     stats::{Counters, Need, StoreStats},
     totals::Tally,
     wheel::{self, Turn, Wheel},
 };
-use admission::Allowance;
+use crate::eviction::{
+    losses::Losses,
+    policy::{
+        FirstReads, Policy, SPARED, Spared,
+        steering::{Sample, Uses},
+    },
+    slack::Slack,
+};
 use cooling::Cooling;
-use copies::Copies;
-use edited::Edited;
-use refetch::Refetches;
+use eviction::{admission::Allowance, copies::Copies, edited::Edited, refetch::Refetches};
 use shoal_membership::hooks::CopyFate;
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::{

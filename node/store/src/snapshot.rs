@@ -7,8 +7,8 @@ use crate::{
     Held, Holders, PutOutcome, Recency, Store,
     body::Body,
     cold::Summary,
+    eviction::policy::Spared,
     limits::{COLD_KEY_BYTES, STORE_RESERVE_PART},
-    policy::Spared,
     scan::Page,
     writes::weight_of,
 };

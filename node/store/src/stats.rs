@@ -1,6 +1,6 @@
 //! Pure: the counters of a store.
 
-use super::policy;
+use crate::eviction::policy;
 
 /// The contents and counters of a store, or of one of its shards.
 ///

@@ -1,163 +1,18 @@
-//! Who may know whom, and a few shapes of code, read off the sources of the whole workspace.
+//! Who may know which library, and a few shapes of code, read off the sources of the whole workspace. Which of our own crates
+//! may know each other stands in their manifests, so Cargo checks that.
 //!
-//! The tables are the drawing that `docs/ARCHITECTURE.md` explains. They are exact: what they do not list fails, and so
-//! does what they list and no source needs any more. Tests may name what they like.
+//! The tables are exact: what they do not list fails, and so does what they list and no source needs any more. Tests may name
+//! what they like.
 
-mod circles;
 mod features;
 mod paths;
 mod shapes;
 mod source;
 
 use source::Source;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, path::Path};
 
 type Edges = [(&'static str, &'static [&'static str])];
-
-/// Which crates of the workspace each crate names. `shoal` is the command, in the same package as the node.
-const CRATES: &Edges = &[
-    ("shoal_proto", &[]),
-    ("shoal_membership", &["shoal_proto"]),
-    ("shoal_client", &["shoal_membership", "shoal_proto"]),
-    ("shoal_commands", &["shoal_proto"]),
-    ("shoal_heap", &[]),
-    ("shoal_pages", &[]),
-    ("shoal_peer", &["shoal_membership", "shoal_proto"]),
-    ("shoal_socket", &[]),
-    ("shoal_store", &["shoal_membership", "shoal_pages", "shoal_proto"]),
-    (
-        "shoal_node",
-        &["shoal_commands", "shoal_membership", "shoal_peer", "shoal_proto", "shoal_socket", "shoal_store"],
-    ),
-    (
-        "shoal",
-        &[
-            "shoal_client",
-            "shoal_commands",
-            "shoal_heap",
-            "shoal_membership",
-            "shoal_node",
-            "shoal_pages",
-            "shoal_proto",
-        ],
-    ),
-    ("shoal_benches", &["shoal_node", "shoal_proto"]),
-    ("shoal_models", &["shoal_proto"]),
-    ("shoal_sim", &["shoal_client", "shoal_membership", "shoal_models", "shoal_node", "shoal_proto"]),
-];
-
-/// Which modules of its crate each module of the node names. `assembly`, which knows them all, is not listed.
-const NODE: &Edges = &[
-    ("shoal_node::admin", &["diagnosis"]),
-    ("shoal_node::auth", &["limits", "quota"]),
-    ("shoal_node::config", &["auth", "limits", "store", "tls"]),
-    (
-        "shoal_node::coordinator",
-        &[
-            "cores",
-            "hot_keys",
-            "limits",
-            "runtime_config",
-            "metrics",
-            "mutant",
-            "operations",
-            "pubsub",
-            "quota",
-            "region",
-            "replica",
-            "request",
-            "ring",
-        ],
-    ),
-    ("shoal_node::cores", &["limits", "mutant"]),
-    ("shoal_node::diagnosis", &[]),
-    ("shoal_node::doubts", &["limits", "replica"]),
-    ("shoal_node::failover", &["config", "cores", "limits", "mutant", "replica"]),
-    (
-        "shoal_node::frontend",
-        &[
-            "admin",
-            "auth",
-            "coordinator",
-            "cores",
-            "diagnosis",
-            "failover",
-            "limits",
-            "lobby",
-            "runtime_config",
-            "metrics",
-            "mutant",
-            "operations",
-            "pubsub",
-            "quota",
-            "request_log",
-            "tasks",
-            "tls",
-        ],
-    ),
-    ("shoal_node::hot_keys", &[]),
-    (
-        "shoal_node::info",
-        &[
-            "admin",
-            "auth",
-            "coordinator",
-            "diagnosis",
-            "failover",
-            "frontend",
-            "limits",
-            "metrics",
-            "mutant",
-            "region",
-            "replica",
-            "request_log",
-            "runtime_config",
-            "store",
-            "timekeeper",
-            "tls",
-            "workers",
-        ],
-    ),
-    ("shoal_node::limits", &[]),
-    (
-        "shoal_node::listen",
-        &[
-            "admin", "config", "cores", "frontend", "limits", "lobby", "metrics", "region", "replica",
-            "tasks", "tls",
-        ],
-    ),
-    ("shoal_node::lobby", &[]),
-    ("shoal_node::runtime_config", &["config", "limits", "store"]),
-    ("shoal_node::leadership", &["limits", "mutant", "rebuild", "replica"]),
-    ("shoal_node::metrics", &["hot_keys", "limits", "request_log"]),
-    ("shoal_node::mutant", &[]),
-    ("shoal_node::operations", &["auth", "limits", "mutant", "replica", "request", "ring", "runtime_config"]),
-    ("shoal_node::program", &[]),
-    ("shoal_node::rdb", &[]),
-    ("shoal_node::pubsub", &["limits", "metrics", "mutant", "replica", "runtime_config"]),
-    ("shoal_node::quota", &["limits", "metrics"]),
-    ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica", "ring"]),
-    (
-        "shoal_node::region",
-        &["anti_entropy", "config", "limits", "metrics", "mutant", "replica", "ring", "timekeeper", "tls"],
-    ),
-    ("shoal_node::replica", &["cores", "limits", "mutant", "runtime_config", "store", "tls"]),
-    ("shoal_node::request", &[]),
-    ("shoal_node::request_log", &["limits"]),
-    ("shoal_node::ring", &["config", "limits", "mutant", "replica"]),
-    ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
-    ("shoal_node::second_copies", &["limits", "metrics", "mutant", "region", "replica", "store"]),
-    ("shoal_node::snapshot", &["limits", "mutant", "replica", "store"]),
-    ("shoal_node::store", &[]),
-    ("shoal_node::tasks", &["cores", "limits"]),
-    ("shoal_node::timekeeper", &["limits", "metrics", "replica"]),
-    ("shoal_node::tls", &["metrics"]),
-    ("shoal_node::workers", &["cores"]),
-];
 
 /// What no decision names: tasks, sockets, clocks, locks, generators nobody seeded.
 const IMPURE: &[&str] = &[
@@ -190,63 +45,64 @@ const IMPURE: &[&str] = &[
 
 /// Things with few keepers, and who those are.
 const KEPT: &Edges = &[
-    ("axum", &["shoal::cli::dev::control", "shoal_node::frontend::http"]),
+    ("axum", &["shoal::dev::control", "shoal_node_frontend::http"]),
     ("chacha20", &["shoal_membership::gossip::cipher"]),
     ("chitchat", &["shoal_membership::gossip::chitchat"]),
     ("clap", &["shoal", "shoal_benches", "shoal_sim::run_commands"]),
-    ("crossterm", &["shoal::cli::top::screen"]),
-    ("hyper", &["shoal_node::frontend::http::server"]),
-    ("hyper_rustls", &["shoal::cli::http_client"]),
+    ("crossterm", &["shoal::top::screen"]),
+    ("hyper", &["shoal_node_frontend::http::server"]),
+    ("hyper_rustls", &["shoal::http_client"]),
     ("io_uring", &["shoal_socket::ring"]),
     ("madsim", &["shoal_membership::hooks::copies", "shoal_sim"]),
     ("mlua", &["shoal_commands::script"]),
-    ("plotters", &["shoal::cli::bench::plot"]),
+    ("plotters", &["shoal::bench::plot"]),
     ("procfs", &["shoal_benches"]),
-    ("prometheus_client", &["shoal_node::metrics"]),
-    ("rand::rngs::SysRng", &["shoal::cli", "shoal_client::seed"]),
-    ("schemars", &["shoal_node::frontend::http"]),
+    ("prometheus_client", &["shoal_node_base::metrics"]),
+    ("rand::rngs::SysRng", &["shoal", "shoal_client::seed"]),
+    ("schemars", &["shoal_node_frontend::http"]),
     (
         "shoal_proto::wire",
         &[
             "shoal_client",
             "shoal_membership::env::state_file",
             "shoal_membership::ring",
-            "shoal_node::diagnosis::wire",
-            "shoal_node::frontend::error_map::grpc",
-            "shoal_node::frontend::grpc",
-            "shoal_node::frontend::standard",
+            "shoal_node_base::admin::wire",
+            "shoal_node_base::diagnosis::wire",
+            "shoal_node_coordinator::wire",
+            "shoal_node_frontend::error_map::grpc",
+            "shoal_node_frontend::grpc",
+            "shoal_node_frontend::standard",
             "shoal_node::listen",
-            "shoal_node::region",
-            "shoal_node::replica::server",
-            "shoal_node::snapshot",
+            "shoal_node_replica::region",
+            "shoal_node_replica::peers::server",
+            "shoal_node_replica::snapshot",
             "shoal_peer",
             "shoal_proto::codec",
             "shoal_proto::convert",
             "shoal_proto::results",
         ],
     ),
-    ("shoal_store", &["shoal_node::limits", "shoal_node::store", "shoal_store"]),
     (
         "std::env",
         &[
-            "shoal::cli",
+            "shoal",
             "shoal_benches",
             "shoal_membership::hooks::mutant",
-            "shoal_node::metrics::process",
+            "shoal_node_base::metrics::process",
             "shoal_sim",
         ],
     ),
     (
         "std::fs",
         &[
-            "shoal::cli",
+            "shoal",
             "shoal_benches::usage",
             "shoal_client::cache::url",
             "shoal_membership::env::snapshot_file",
             "shoal_membership::env::state_file",
             "shoal_sim::ending",
             "shoal_sim::steps::exchange",
-            "shoal_node::metrics::process",
+            "shoal_node_base::metrics::process",
             "shoal_pages::page_cache",
             "shoal_store::flash::file",
             "shoal_store::flash::readers",
@@ -256,8 +112,8 @@ const KEPT: &Edges = &[
     (
         "std::thread",
         &[
-            "shoal::cli",
-            "shoal_node::snapshot::threads",
+            "shoal",
+            "shoal_node_replica::snapshot::threads",
             "shoal_peer::handover",
             "shoal_sim::application::processes",
             "shoal_sim::runner",
@@ -267,27 +123,27 @@ const KEPT: &Edges = &[
     ),
     ("std::time::Instant", &["shoal_membership::env::clock"]),
     ("std::time::SystemTime", &["shoal_membership::env::clock", "shoal_sim::journal"]),
-    ("subtle", &["shoal_commands::acl", "shoal_node::auth::credentials"]),
-    ("tokio_rustls", &["shoal_client::tls", "shoal_node::tls"]),
+    ("subtle", &["shoal_commands::acl", "shoal_node_base::auth::credentials"]),
+    ("tokio_rustls", &["shoal_client::tls", "shoal_node_base::tls"]),
     ("tokio_real", &["shoal_membership::gossip::runtime"]),
     (
         "tonic",
         &[
             "shoal_client",
-            "shoal_node::frontend::error_map::grpc",
-            "shoal_node::frontend::grpc",
-            "shoal_node::frontend::places",
-            "shoal_node::frontend::standard",
+            "shoal_node_frontend::error_map::grpc",
+            "shoal_node_frontend::grpc",
+            "shoal_node_frontend::places",
+            "shoal_node_frontend::standard",
             "shoal_node::listen",
-            "shoal_node::region",
-            "shoal_node::replica::peers::connect",
-            "shoal_node::replica::server",
+            "shoal_node_replica::region",
+            "shoal_node_replica::peers::connect",
+            "shoal_node_replica::peers::server",
             "shoal_peer",
             "shoal_proto",
         ],
     ),
-    ("tonic_real", &["shoal_client::tls", "shoal_node::tls"]),
-    ("x509_cert", &["shoal_node::tls"]),
+    ("tonic_real", &["shoal_client::tls", "shoal_node_base::tls"]),
+    ("x509_cert", &["shoal_node_base::tls"]),
 ];
 
 /// What nobody names. The first two iterate in an order that differs from run to run.
@@ -302,15 +158,7 @@ const NOBODY: &[&str] = &[
 fn sources_name_only_what_the_tables_let_them() {
     let sources = source::all();
     assert!(sources.len() > 100, "only {} sources were found", sources.len());
-    let faults: Vec<String> = [
-        edges(&sources, CRATES, crate_edge),
-        edges(&sources, NODE, module_edge),
-        unlisted(&sources),
-        impurities(&sources),
-        kept(&sources),
-        named_by_nobody(&sources),
-    ]
-    .concat();
+    let faults: Vec<String> = [impurities(&sources), kept(&sources), named_by_nobody(&sources)].concat();
     assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
 }
 
@@ -357,49 +205,6 @@ fn nothing_else_lies_in_the_top_folder() {
         .filter(|name| !name.starts_with('.') && !ignored.lines().any(|line| line == format!("/{name}")));
     let seen: BTreeSet<String> = seen.collect();
     assert_eq!(seen.iter().map(String::as_str).collect::<Vec<_>>(), TOP);
-}
-
-fn crate_edge(path: &str) -> Option<&str> {
-    let (name, _) = path.split_once("::").unwrap_or((path, ""));
-    name.starts_with("shoal").then_some(name)
-}
-
-fn module_edge(path: &str) -> Option<&str> {
-    let (_, inner) = path.split_once("shoal_node::")?;
-    let (name, _) = inner.split_once("::").unwrap_or((inner, ""));
-    name.starts_with(char::is_lowercase).then_some(name)
-}
-
-/// Compares the edges that sources draw from the modules in `table` with the edges it lists.
-fn edges(sources: &[Source], table: &Edges, edge: fn(&str) -> Option<&str>) -> Vec<String> {
-    let mut faults = Vec::new();
-    for (from, listed) in table {
-        let mut drawn: BTreeMap<&str, &Source> = BTreeMap::new();
-        for source in sources.iter().filter(|source| within(&source.module, from)) {
-            let targets = source.paths.iter().filter_map(|path| edge(path));
-            let foreign = targets.filter(|to| to != from && !from.ends_with(&format!("::{to}")));
-            drawn.extend(foreign.map(|to| (to, source)));
-        }
-        for (to, source) in &drawn {
-            if !listed.contains(to) {
-                faults.push(format!("{}: {from} must not know {to}", source.file));
-            }
-        }
-        let stale = listed.iter().filter(|to| !drawn.contains_key(**to));
-        faults.extend(stale.map(|to| format!("the table lets {from} know {to}, which it does not need")));
-    }
-    faults
-}
-
-/// Modules that the tables have forgotten.
-fn unlisted(sources: &[Source]) -> Vec<String> {
-    let knows_all = |module: &str| module == "shoal_node" || within(module, "shoal_node::assembly");
-    let inside = |module: &str, table: &Edges| table.iter().any(|(from, _)| within(module, from));
-    let listed = |module: &str| {
-        inside(module, CRATES) && (!within(module, "shoal_node") || knows_all(module) || inside(module, NODE))
-    };
-    let forgotten = sources.iter().filter(|source| !listed(&source.module));
-    forgotten.map(|source| format!("{}: no table lists {}", source.file, source.module)).collect()
 }
 
 /// Checks the modules whose first line says `Pure:`, and all below them. They are decisions: time, randomness and the
@@ -459,16 +264,7 @@ mod planted {
     }
 
     #[test]
-    fn a_crate_that_climbs_the_ladder_is_found() {
-        let sources = planted("proto/src/types/key.rs", "fn f() { shoal_node::store::Store::new() }");
-        check(
-            &edges(&sources, CRATES, crate_edge),
-            "proto/src/types/key.rs: shoal_proto must not know shoal_node",
-        );
-    }
-
-    #[test]
-    fn a_module_that_reaches_around_its_neighbour_is_found() {
+    fn a_module_is_found_however_it_is_named() {
         for text in [
             "use crate::store::Store;",
             "use crate::{limits, store::{Store, StoreConfig}};",
@@ -477,25 +273,11 @@ mod planted {
             "mod inner { use super::super::super::store::Store; }",
             "use crate::store;",
         ] {
-            let sources = planted("node/src/frontend/grpc/mod.rs", text);
-            check(
-                &edges(&sources, NODE, module_edge),
-                "node/src/frontend/grpc/mod.rs: shoal_node::frontend must not know store",
+            assert!(
+                planted("node/frontend/src/resp/wire/mod.rs", text)[0].names("shoal_node_frontend::store"),
+                "{text}"
             );
         }
-    }
-
-    #[test]
-    fn a_module_that_no_table_lists_is_found() {
-        let sources = planted("node/src/cleverness.rs", "");
-        check(&unlisted(&sources), "node/src/cleverness.rs: no table lists shoal_node::cleverness");
-        assert!(unlisted(&planted("node/src/replica/cleverness.rs", "")).is_empty());
-    }
-
-    #[test]
-    fn an_inner_crate_that_no_table_lists_is_found() {
-        let sources = planted("node/flash/src/lib.rs", "");
-        check(&unlisted(&sources), "node/flash/src/lib.rs: no table lists shoal_flash");
     }
 
     #[test]
@@ -508,20 +290,20 @@ mod planted {
             ("use std::sync;", "std::sync::Mutex"),
             ("fn f() -> u8 { rand::random() }", "rand::random"),
         ] {
-            let sources = planted("node/src/coordinator/plan.rs", &format!("//! Pure: plans.\n{text}"));
-            let expected = format!("node/src/coordinator/plan.rs: a decision must not know {what}");
+            let sources = planted("node/coordinator/src/plan.rs", &format!("//! Pure: plans.\n{text}"));
+            let expected = format!("node/coordinator/src/plan.rs: a decision must not know {what}");
             check(&impurities(&sources), &expected);
         }
     }
 
     #[test]
     fn the_mark_of_a_pure_module_holds_for_those_below_it() {
-        let mut sources = planted("node/store/src/policy/lru.rs", "use std::time::Instant;");
+        let mut sources = planted("node/store/src/eviction/policy/lru.rs", "use std::time::Instant;");
         assert_eq!(impurities(&sources), Vec::<String>::new());
-        sources.extend(planted("node/store/src/policy/mod.rs", "//! Pure: chooses victims."));
+        sources.extend(planted("node/store/src/eviction/policy/mod.rs", "//! Pure: chooses victims."));
         check(
             &impurities(&sources),
-            "node/store/src/policy/lru.rs: a decision must not know std::time::Instant",
+            "node/store/src/eviction/policy/lru.rs: a decision must not know std::time::Instant",
         );
     }
 
@@ -550,9 +332,9 @@ mod planted {
             #[cfg(test)]
             mod tests { use tokio::time::Instant; fn f() { crate::store::Store::new(); } }
         "##;
-        let sources = planted("node/src/coordinator/plan.rs", text);
+        let sources = planted("node/coordinator/src/plan.rs", text);
         let impure = IMPURE.iter().filter(|impure| sources[0].names(impure)).count();
-        let stored = sources[0].names("shoal_node::store");
+        let stored = sources[0].names("shoal_node_coordinator::store");
         assert_eq!(
             (impure, stored, sources[0].names("std::sync::Arc")),
             (0, false, true),

@@ -10,11 +10,15 @@ const SIMULATED: &[&str] = &[
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",
     "membership/src/hooks/",
-    "node/src/cores.rs",
-    "node/src/frontend/grpc/mod.rs",
-    "node/src/frontend/mod.rs",
-    "node/src/fuzzing.rs",
-    "node/src/limits.rs",
+    "node/base/src/cores.rs",
+    "node/frontend/src/grpc/mod.rs",
+    "node/frontend/src/lib.rs",
+    "node/frontend/src/fuzzing.rs",
+    "node/coordinator/src/testing.rs",
+    "node/replica/src/fuzzing.rs",
+    "node/replica/src/testing.rs",
+    "node/src/api.rs",
+    "node/base/src/limits.rs",
     "node/src/listen.rs",
     "node/commands/src/lib.rs",
     "node/commands/src/table/mod.rs",
@@ -59,7 +63,7 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
     if text.lines().map(str::trim_start).any(is_excuse) {
         fault("a test is ignored only for what a machine may lack: #[ignore = \"needs ...\"]");
     }
-    let product = file.contains("/src/")
+    let product = (file.contains("/src/") || file.starts_with("node/cli/"))
         && !file.starts_with("sim/")
         && !file.contains("test")
         && !file.contains("fuzz");
@@ -84,7 +88,7 @@ fn planted_shapes_are_found() {
         ("#[cfg(shoal_mutants)] fn f() {}", "hooks"),
         ("fn f() { g().unwrap(); }", "unwrap"),
     ] {
-        let found = faults("node/src/replica/link.rs", text);
+        let found = faults("node/replica/src/link.rs", text);
         assert!(found.len() == 1 && found[0].contains(what), "{text}: {found:?}");
     }
 }
@@ -99,6 +103,6 @@ fn sound_shapes_are_not_found() {
         "#[cfg(test)] mod tests { fn f() { g().unwrap(); } }",
         "#[cfg(not(windows))] fn f() { madsim(); }",
     ] {
-        assert_eq!(faults("node/src/replica/link.rs", text), Vec::<String>::new(), "{text}");
+        assert_eq!(faults("node/replica/src/link.rs", text), Vec::<String>::new(), "{text}");
     }
 }

@@ -70,27 +70,33 @@ impl Source {
     }
 }
 
-/// The module in a file; `None` when it is only compiled for tests and fuzzing. The crate in `NAME/`,
-/// `node/NAME/` or `sim/NAME/` is `shoal_NAME`.
+/// The module in a file; `None` when it is only compiled for tests and fuzzing.
 fn module_of(file: &str) -> Option<String> {
-    let (package, inner) = file.split_once("/src/")?;
-    let package = match package.split('/').collect::<Vec<_>>()[..] {
-        [package] | ["node" | "sim", package] => package,
-        // Any other nested package is a tool or a test.
-        _ => return None,
-    };
+    let (mut module, inner) = crate_of(file)?;
     let names: Vec<&str> = inner.strip_suffix(".rs")?.split('/').collect();
-    if names.iter().any(|name| matches!(*name, "fuzzing" | "tests" | "testing" | "test_support")) {
+    if names.iter().any(|name| matches!(*name, "fuzzing" | "tests" | "testing")) {
         return None;
     }
-    let mut module = match (package, names[0]) {
-        ("node", "main" | "cli") => "shoal".to_owned(),
-        _ => format!("shoal_{package}"),
-    };
     for name in names.iter().filter(|name| !matches!(**name, "lib" | "main" | "mod")) {
         module = format!("{module}::{name}");
     }
     Some(module)
+}
+
+/// The crate of a file, and its path from the crate's root.
+fn crate_of(file: &str) -> Option<(String, &str)> {
+    if let Some(inner) = file.strip_prefix("node/cli/") {
+        return Some(("shoal".to_owned(), inner));
+    }
+    let (package, inner) = file.split_once("/src/")?;
+    match package.split('/').collect::<Vec<_>>()[..] {
+        ["node", part @ ("base" | "coordinator" | "frontend" | "replica")] => {
+            Some((format!("shoal_node_{part}"), inner))
+        }
+        [package] | ["node" | "sim", package] => Some((format!("shoal_{package}"), inner)),
+        // Any other nested package is a tool or a test.
+        _ => None,
+    }
 }
 
 /// Names, `::`, and single characters of anything else; comments, strings, characters and lifetimes are left out.

@@ -9,6 +9,7 @@ mod edit_levels;
 mod event;
 mod key;
 mod key_digests;
+mod last_write_wins;
 mod lease;
 mod levels;
 mod message;
@@ -28,7 +29,6 @@ mod stamp;
 mod tiers;
 mod time;
 mod value;
-mod version;
 
 pub use cluster_config::{ClusterConfig, Quota};
 pub use collection::{Collection, Element, Gap, MAX_ELEMENTS, Sequence, Splice};
@@ -40,6 +40,7 @@ pub use edit_levels::{EditLevels, EditLevelsOf};
 pub use event::{EventClasses, KeyEvent, UnknownEventClass};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
 pub use key_digests::{InvalidKeyDigests, KeyDigests};
+pub use last_write_wins::{CopyState, Entry, InvalidEntry, Tag, Version, WriterId};
 pub use lease::{LeaseAnswer, LeaseOp, LeaseToken};
 #[doc(hidden)]
 pub use levels::LevelsOf;
@@ -76,7 +77,6 @@ pub use value::{
     CollectionTooLarge, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, SHORT_COLLECTION_BYTES, Value, ValueTooLong,
     ValueType,
 };
-pub use version::{CopyState, Entry, InvalidEntry, Tag, Version, WriterId};
 
 /// The first name of [`Fence`].
 #[deprecated(note = "it is called `Fence`")]

@@ -1,7 +1,7 @@
 //! Pure: sums up the spared values by vnode, so that a change of members can be weighed without a walk.
 
 use super::Entries;
-use crate::{Footprint, arena::Loc, policy::SPARED, record};
+use crate::{Footprint, arena::Loc, eviction::policy::SPARED, record};
 use shoal_proto::types::Vnode;
 
 /// About what an entry takes in the index.

@@ -1,8 +1,8 @@
 //! Long collections. Beside the version that it holds, the store keeps some [`versions`] from which and to which nodes transfer.
 //! A collection that may outgrow its shard gets [`room`] from all shards.
 
+mod borrowing;
 mod missed;
-mod room;
 mod versions;
 
 use super::{Holders, Store, limits};
@@ -11,7 +11,7 @@ use shoal_proto::types::{Collection, Entry, Key, Patch, Splice, Tag, UnixMillis,
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use versions::{Reason, Versions};
 
-pub(super) use room::Loans;
+pub(super) use borrowing::Loans;
 
 /// How often unused versions are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -103,7 +103,7 @@ impl Store {
         let Some(new) = entry.value().and_then(Value::collection) else { return true };
         let keeps_past = holders != Holders::One || self.has_regions();
         let is_plain =
-            new.size() <= limits::WITHOUT_PAST_BYTES || !(keeps_past || room::needed(new).is_some());
+            new.size() <= limits::WITHOUT_PAST_BYTES || !(keeps_past || borrowing::needed(new).is_some());
         !new.is_reference() && (is_plain || self.prepare_long_put(vnode, key, (entry, new), keeps_past, now))
     }
 

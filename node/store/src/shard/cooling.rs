@@ -6,8 +6,8 @@
 use super::*;
 use crate::{
     compression::{Codec, Compression},
+    eviction::policy::FirstReads,
     limits::{COLD_KEY_BYTES, COMPRESSED_BYTES, PLAIN_PART, PLAIN_TIME},
-    policy::FirstReads,
 };
 use std::collections::VecDeque;
 

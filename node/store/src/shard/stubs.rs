@@ -6,9 +6,9 @@ use super::*;
 use crate::{
     cold::{Extent, Summary},
     compression::Codec,
+    eviction::recent_hits::EVENTS_PER_VALUE,
     flash::Flash,
     limits::{COLD_KEY_BYTES, COMPRESSED_UNDER_LOCK_BYTES, FLASH_VALUE_BYTES, STUBS_PER_VALUE_BYTE},
-    recent_hits::EVENTS_PER_VALUE,
 };
 use shoal_membership::hooks::sometimes;
 use std::ops::Range;

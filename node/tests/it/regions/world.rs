@@ -1,6 +1,6 @@
 //! Regions of real processes, with lines between them that delay and can be cut.
 
-#[path = "../../../src/cli/dev/line.rs"]
+#[path = "../../../cli/dev/line.rs"]
 mod line;
 
 use crate::{

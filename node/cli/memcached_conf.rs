@@ -1,0 +1,122 @@
+//! Pure: says for each option of a `memcached.conf` what Shoal has in its place. It repeats only values that it understands.
+
+use crate::{
+    foreign_conf::{Line, UNKNOWN, numbered, setting},
+    settings::ByteSize,
+};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// The letter and the long name of each option that is known.
+const NAMES: &[(&str, &str)] = &[
+    ("-l", "--listen"),
+    ("-p", "--port"),
+    ("-m", "--memory-limit"),
+    ("-M", "--disable-evictions"),
+    ("-c", "--conn-limit"),
+    ("-t", "--threads"),
+    ("-S", "--enable-sasl"),
+    ("-Y", "--auth-file"),
+    ("-Z", "--enable-ssl"),
+    ("-o", "--extended"),
+    ("-I", "--max-item-size"),
+    ("-f", "--slab-growth-factor"),
+    ("-n", "--slab-min-size"),
+    ("-U", "--udp-port"),
+    ("-s", "--unix-socket"),
+    ("-d", "--daemon"),
+    ("-P", "--pidfile"),
+    ("-u", "--user"),
+    ("-v", "--verbose"),
+];
+
+/// `None` unless most lines are options, as in the file of Debian's package.
+pub(crate) fn translate(text: &str) -> Option<Vec<Line>> {
+    let options = Vec::from_iter(numbered(text).map(|(number, line)| (number, option(line))));
+    let last = |wanted| options.iter().rfind(|(_, (name, _))| *name == wanted).map(|(_, (_, value))| *value);
+    let listen = address(last("-l").unwrap_or("0.0.0.0"), last("-p").unwrap_or("11211"));
+    let known = options.iter().filter(|(_, (name, _))| name.starts_with('-')).count();
+    (2 * known >= options.len().max(1)).then(|| {
+        Vec::from_iter(options.iter().map(|(line, (name, value))| Line {
+            line: *line,
+            directive: (*name).to_owned(),
+            shoal: counterpart(name, value, listen),
+        }))
+    })
+}
+
+/// The letter of the line's option, and its value. The name is empty if the line has none.
+fn option(line: &str) -> (&str, &str) {
+    let (word, value) = line.split_once([' ', '\t', '=']).unwrap_or((line, ""));
+    match NAMES.iter().find(|(_, long)| *long == word) {
+        Some((letter, _)) => (letter, value.trim()),
+        None if word == "logfile" => (word, ""),
+        None if line.as_bytes().get(..2).is_some_and(|it| it[0] == b'-' && it[1].is_ascii_alphabetic()) => {
+            (&line[..2], line[2..].trim())
+        }
+        None => ("", ""),
+    }
+}
+
+fn counterpart(name: &str, value: &str, listen: Option<SocketAddr>) -> String {
+    let number = value.parse::<u32>().ok();
+    let advice = match name {
+        "-l" | "-p" => return setting("memcached", listen.map(|it| it.to_string())),
+        "-m" => return setting("max_memory", number.map(|it| ByteSize(u64::from(it) << 20).to_string())),
+        "-c" => return setting("max_clients", number.map(|it| it.to_string())),
+        "-M" => return setting("eviction_policy", Some("noeviction".into())),
+        "-t" => "none needed: a node uses all cores, unless it runs with --threads",
+        "-S" | "-Y" => "set password_file or tokens_file",
+        "-Z" => "set tls_cert_file and tls_key_file",
+        "-o" if value.contains("ext_path") => "set flash_dir and flash_size",
+        "-I" | "-f" | "-n" => "none needed: a value may have up to 8 MiB",
+        "-U" if value == "0" => "none needed",
+        "-U" | "-s" => "not supported",
+        "-d" | "-P" | "-u" => "none needed: a node runs in the foreground, as the user who starts it",
+        "-v" => "set log",
+        "logfile" => "none needed: a node logs to standard error",
+        _ => UNKNOWN,
+    };
+    advice.into()
+}
+
+/// A node listens on one address, so the first that other machines reach counts.
+fn address(hosts: &str, port: &str) -> Option<SocketAddr> {
+    let parse = |host: &str| match host.trim() {
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        host => host.parse::<IpAddr>().ok(),
+    };
+    let host = hosts.split(',').filter_map(parse).min_by_key(IpAddr::is_loopback)?;
+    Some(SocketAddr::new(host, port.parse().ok().filter(|port| *port > 0)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_become_settings_in_each_of_their_spellings() {
+        let text =
+            "# ours\r\n-d\r\n-m 2048\n-c4096\n--listen=127.0.0.1,10.0.0.1\n-p 11212\n-M\nhunter2\n-m much";
+        let lines = translate(text).unwrap();
+        let listen = r#"memcached = "10.0.0.1:11212""#;
+        assert_eq!(
+            Vec::from_iter(lines[1..].iter().map(|it| (it.line, &*it.directive, &*it.shoal))),
+            [
+                (3, "-m", r#"max_memory = "2GiB""#),
+                (4, "-c", r#"max_clients = "4096""#),
+                (5, "-l", listen),
+                (6, "-p", listen),
+                (7, "-M", r#"eviction_policy = "noeviction""#),
+                (8, "", UNKNOWN),
+                (9, "-m", "set max_memory; Shoal cannot take this value"),
+            ]
+        );
+    }
+
+    #[test]
+    fn other_files_are_no_memcached_conf() {
+        for text in ["", "logfile x", "port 6379\nmaxmemory 1gb", "zone = a\nseed = b\n-m 1"] {
+            assert!(translate(text).is_none(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Pure: the pushes for clients that have sent `CLIENT MAINT_NOTIFICATIONS ON`.
+//!
+//! A node pushes nothing if no other node has an address of the kind that the client has asked for, or if the library would lose
+//! something by moving: the connection's level, or for node-redis subscriptions and a `SELECT` after the handshake.
+
+use crate::resp::{
+    session::{Mode, Session},
+    wire::{
+        output::Output,
+        writer::{Protocol, Writer},
+    },
+};
+use bytes::Bytes;
+use shoal_node_coordinator::failover::{Roster, Target};
+use shoal_proto::types::{Database, UnixMillis};
+use std::{collections::BTreeMap, net::SocketAddr};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// For so many seconds, redis-py and go-redis open new connections to the node that they were sent to. Most restarts take less.
+const MOVING_SECONDS: i64 = 15;
+/// Equal moves of slots within such a span count as one change.
+const SAME_CHANGE_MILLIS: u64 = 10_000;
+
+/// What a client has asked for.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::resp) struct Notifications {
+    pub(in crate::resp) endpoint_type: EndpointType,
+    /// The one that it had selected by then.
+    pub(in crate::resp) database: Database,
+}
+
+/// The kind of address that a client wants in `MOVING`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::resp) enum EndpointType {
+    /// An IP address. A name will do.
+    Ip,
+    /// A name, because it checks certificates or has one for all nodes.
+    Name,
+    /// None: it dials its own address again.
+    None,
+}
+
+/// `MOVING id seconds host:port`, if the client has asked for it and there is a node that it can reach. `port` is its present one.
+///
+/// node-redis never returns from an address that it cannot reach, and fails without any. So in doubt there is no push.
+pub(in crate::resp) fn moving(
+    session: &Session,
+    port: u16,
+    roster: &Roster,
+    now: UnixMillis,
+) -> Option<Bytes> {
+    let wanted = session.notifications.filter(|asked| can_move(session, *asked))?.endpoint_type;
+    let address = |target: &'_ Target| match session.mode {
+        Mode::Cluster | Mode::ClusterOnly => target.resp.clone(),
+        Mode::Standalone => target.standalone.clone(),
+    };
+    let suits = |address: String| {
+        let ip = address.parse::<SocketAddr>().ok().map(|address| address.ip());
+        // redis-py takes only the host.
+        let has_port = !session.library.starts_with(b"redis-py") || address.ends_with(&format!(":{port}"));
+        let is_reached = ip.is_none_or(|ip| !ip.is_loopback() || is_local(&session.peer));
+        !address.is_empty() && has_port && is_reached && (ip.is_none() || wanted == EndpointType::Ip)
+    };
+    let host = session.peer.rsplit_once(':').map_or("", |(host, _)| host);
+    let target = match wanted {
+        EndpointType::None => None,
+        _ => Some(roster.choose(session.database, host, |target| suits(address(target)))?),
+    };
+    Some(push("MOVING", 3, |writer| {
+        writer.integer(now.0 as i64);
+        writer.integer(MOVING_SECONDS);
+        match target {
+            Some(target) => writer.bulk(address(target).as_bytes()),
+            None => writer.null(),
+        }
+    }))
+}
+
+/// Whether the client would be the same on its new connection. A library that moves runs no connect hook, and node-redis repeats only
+/// its handshake, which ends with the request for notifications. After a closed connection they restore everything.
+fn can_move(session: &Session, asked: Notifications) -> bool {
+    let has_changed =
+        session.subscriptions.is_some() || session.monitors || session.database != asked.database;
+    // Lettuce takes a moved connection for that of the old node, and dials only the new address, whatever Sentinel says.
+    let is_misled = session.library.starts_with(b"Lettuce") || (has_changed && is_node_redis(session));
+    session.consistency.is_none() && !session.with_outcome && !is_misled
+}
+
+fn is_node_redis(session: &Session) -> bool {
+    session.library.starts_with(b"node-redis")
+}
+
+/// Whether the client may be told of slots that have moved on the port with this `mode`. A library that does not know the push
+/// would show it to a subscriber as a message. redis-py 7 does so even if it subscribes later.
+pub(in crate::resp) fn takes_migrated(session: &Session, mode: Mode) -> bool {
+    let is_misled = session.library.starts_with(b"redis-py") && session.library_version.starts_with(b"7.");
+    // node-redis reloads its map at any `MOVED`, and fails if it handles the push meanwhile.
+    let reloads = mode == Mode::ClusterOnly && is_node_redis(session);
+    session.mode == mode && session.subscriptions.is_none() && !session.monitors && !is_misled && !reloads
+}
+
+/// `SMIGRATED id [[from to slots] ...]`
+pub(in crate::resp) fn migrated(moves: &BTreeMap<[&str; 2], String>, now: UnixMillis) -> Bytes {
+    let entries = Vec::from_iter(moves.iter().map(|([from, to], slots)| [*from, *to, slots]));
+    // Clients act once on each id, so all nodes give a change the same one. JavaScript has 53 bits for it.
+    let id = xxh3_64_with_seed(entries.as_flattened().concat().as_bytes(), now.0 / SAME_CHANGE_MILLIS) >> 11;
+    push("SMIGRATED", 2, |writer| {
+        writer.integer(id as i64);
+        writer.array(entries.len());
+        for entry in entries {
+            writer.array(entry.len());
+            entry.iter().for_each(|text| writer.bulk(text.as_bytes()));
+        }
+    })
+}
+
+fn is_local(peer: &str) -> bool {
+    peer.parse::<SocketAddr>().is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
+}
+
+fn push(kind: &str, parts: usize, write_parts: impl FnOnce(&mut Writer<'_>)) -> Bytes {
+    let mut output = Output::default();
+    let mut writer = Writer::new(&mut output, Protocol::Resp3);
+    writer.push(1 + parts);
+    writer.bulk(kind.as_bytes());
+    write_parts(&mut writer);
+    output.into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The last line of the push for a client at `peer`, when another node has this address.
+    fn told(
+        wanted: Option<EndpointType>,
+        library: &'static str,
+        peer: &str,
+        address: &str,
+    ) -> Option<String> {
+        let session = Session::new(1, peer.into(), "node:7379".into(), UnixMillis(1), None);
+        let notifications =
+            wanted.map(|endpoint_type| Notifications { endpoint_type, database: session.database });
+        let session = Session { notifications, library: library.into(), ..session };
+        let mut roster = Roster::of(&[1]);
+        roster.targets[0].resp = address.into();
+        let push = moving(&session, 7379, &roster, UnixMillis(5))?;
+        let text = str::from_utf8(&push).unwrap();
+        assert!(text.starts_with(">4\r\n$6\r\nMOVING\r\n:5\r\n:15\r\n"), "{text}");
+        text.lines().last().map(Into::into)
+    }
+
+    #[test]
+    fn a_client_that_would_lose_its_state_is_not_moved() {
+        let session = Session::new(1, "10.1.0.1:5".into(), "node:7379".into(), UnixMillis(1), None);
+        let asked = Notifications { endpoint_type: EndpointType::Ip, database: session.database };
+        for (library, restores) in [("node-redis", false), ("ioredis", true)] {
+            let plain = || Session { notifications: Some(asked), library: library.into(), ..session.clone() };
+            let sessions = [
+                plain(),
+                Session { subscriptions: Some([1, 0, 0]), ..plain() },
+                Session { database: Database::new(2).unwrap(), ..plain() },
+                Session { consistency: Some(shoal_proto::types::Consistency::Quorum), ..plain() },
+            ];
+            let moved = sessions.map(|it| moving(&it, 7379, &Roster::of(&[1]), UnixMillis(5)).is_some());
+            assert_eq!(moved, [true, restores, restores, false], "{library}");
+        }
+    }
+
+    #[test]
+    fn moves_are_pushed_to_nobody_who_could_take_them_for_a_message() {
+        let session = Session::new(1, "10.1.0.1:5".into(), "node:7379".into(), UnixMillis(1), None);
+        let of = |version: &'static str| Session {
+            library: "redis-py".into(),
+            library_version: version.into(),
+            ..session.clone()
+        };
+        let sessions = [of("8.1.0"), of("7.0.1"), Session { subscriptions: Some([1, 0, 0]), ..of("8.1.0") }];
+        assert_eq!(sessions.map(|it| takes_migrated(&it, Mode::Cluster)), [true, false, false]);
+    }
+
+    #[test]
+    fn a_client_is_told_only_an_address_that_it_can_use() {
+        use EndpointType::{Ip, Name};
+        let (far, near) = ("10.1.0.1:5", "127.0.0.1:5");
+        for (wanted, library, peer, address, is_told) in [
+            (Some(Ip), "", far, "10.0.0.1:7479", true),
+            (None, "", far, "10.0.0.1:7479", false),
+            (Some(Ip), "", far, "", false),
+            (Some(Ip), "", near, "127.0.0.1:7479", true),
+            (Some(Ip), "", far, "127.0.0.1:7479", false),
+            (Some(Name), "", far, "10.0.0.1:7379", false),
+            (Some(Name), "", far, "cache-1:7379", true),
+            (Some(Ip), "redis-py", far, "10.0.0.1:7379", true),
+            (Some(Ip), "redis-py", far, "10.0.0.1:7479", false),
+        ] {
+            let expected = is_told.then(|| address.to_owned());
+            assert_eq!(told(wanted, library, peer, address), expected, "{wanted:?} {library} {peer}");
+        }
+        assert_eq!(told(Some(EndpointType::None), "", far, "10.0.0.1:7379").as_deref(), Some("_"));
+    }
+}

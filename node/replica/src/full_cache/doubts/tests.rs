@@ -1,0 +1,53 @@
+//! No worker delivers doubts here, so each test stands in the moment after an owner's return.
+
+use crate::testing::{NOW, TestReplica, doubt_about, put_value};
+use shoal_node_base::limits;
+use shoal_peer::message::DoubtPage;
+use shoal_proto::types::{Key, Tag, Vnode};
+
+fn shows(node: &TestReplica, vnode: Vnode, key: &Key) -> bool {
+    node.replicas().local.store.peek(vnode, key, NOW).is_some()
+}
+
+#[tokio::test]
+async fn a_read_does_not_evict_a_value_in_doubt() {
+    let nodes = TestReplica::cluster(3, 3).await;
+    let (local, me) = (&nodes[0].replicas().local, nodes[0].id());
+    let ((key, vnode), doubt) = (put_value(local, "page"), doubt_about(local, me, "*"));
+    local.keep_doubts(me, doubt.clone());
+    assert!(!shows(&nodes[0], vnode, &key));
+    local.end_doubts(me, &doubt);
+    assert!(shows(&nodes[0], vnode, &key));
+}
+
+#[tokio::test]
+async fn two_owners_that_doubt_each_other_show_their_values() {
+    let nodes = TestReplica::cluster(2, 2).await;
+    let locals = [0, 1].map(|it| &nodes[it].replicas().local);
+    let [(key, vnode), _] = locals.map(|local| put_value(local, "page"));
+    for (keeper, owner) in [(0, 1), (1, 0)] {
+        locals[keeper].keep_doubts(nodes[owner].id(), doubt_about(locals[keeper], nodes[owner].id(), "*"));
+    }
+    for (keeper, owner) in [(0, 1), (1, 0)] {
+        super::deliver(nodes[keeper].replicas(), nodes[owner].id()).await;
+        assert!(!locals[owner].vnodes.doubts.of(nodes[owner].id()).is_empty());
+    }
+    assert!(nodes.iter().all(|node| shows(node, vnode, &key)));
+}
+
+#[tokio::test]
+async fn missed_keys_arrive_in_pages_and_are_refused_beyond_their_limit() {
+    let nodes = TestReplica::cluster(2, 2).await;
+    let (keeper, owner) = (&nodes[0].replicas().local, nodes[1].id());
+    let missed = |count: usize| DoubtPage {
+        missed: (0..count as u64).map(|hash| ((Vnode(0), hash), Tag::FIRST)).collect(),
+        ..DoubtPage::default()
+    };
+    let kept = missed(2 * limits::DOUBT_PAGE_KEYS + 1);
+    assert!(
+        keeper.keep_doubts(owner, kept.clone()) && !keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS + 1))
+    );
+    nodes[1].replicas().forward_doubts(nodes[0].id(), owner, Vnode(0)..=Vnode(0)).await.unwrap();
+    assert!(nodes[1].replicas().local.vnodes.doubts.of(owner) == kept);
+    assert!(keeper.keep_doubts(owner, missed(limits::DOUBT_KEYS)) && keeper.keep_doubts(owner, kept));
+}

@@ -1,0 +1,195 @@
+//! Hands over the values that this node may hold alone, when another owner is to keep them: its *heir*.
+//!
+//! - In a change of members, the old owners hand over to the new home and its partner. `ring/handover.rs` waits for that before anyone
+//!   reads from those. A new owner has rebuilt the vnode by then, but only from a quorum, and one that stays has copied nothing.
+//! - An owner that has stood in for the home hands over once that serves again.
+//!
+//! This node names its keys, and the heir [refetches](crate) those that it lacks. So an heir that has evicted nothing costs
+//! only a list of hashes. Afterwards the values are extra copies here, or they would compete with those that this node is to keep.
+//!
+//! **Rejected:** rebuilding the vnode on an owner that stays. It would stop voting meanwhile, although it has lost nothing.
+
+use super::{IDLE, handover::send_pages};
+use crate::{Replicas, Trust, owners};
+use futures::future::join_all;
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_node_base::{limits, mutant};
+use shoal_peer::{
+    batch::fence,
+    message::{HandOverValues, HashedKey},
+};
+use shoal_proto::types::Vnode;
+use shoal_store::Store;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
+
+/// How long an heir has to fetch the keys of one message.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before it tries again. A new owner takes no keys of a vnode until it has rebuilt that.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// A change of members waits so long for an heir that this node cannot reach. A broken link must not hold it up until it is given up.
+const REACH: Duration = Duration::from_secs(10);
+
+/// What this node has to hand over.
+#[derive(Default)]
+struct Duties {
+    /// The epoch in which the present change of members began; 0 if there is none.
+    change: u64,
+    /// The vnodes that each heir has taken in this change, with its generation.
+    taken: BTreeSet<(Vnode, u16, u64)>,
+    /// The vnodes in which this node has stood in for the home, and that it has not handed back.
+    stood_in: BTreeSet<Vnode>,
+    /// Those that an heir has taken, until their values are demoted.
+    handed: BTreeSet<Vnode>,
+    /// Since when each heir has been out of reach.
+    unreached: BTreeMap<u16, Instant>,
+}
+
+impl Duties {
+    /// The vnodes for each heir, of those that this node `has`.
+    fn due(&mut self, view: &ClusterView, has: impl Fn(Vnode) -> bool) -> BTreeMap<u16, Vec<Vnode>> {
+        let change = view.record().and_then(|it| it.handover()).map_or(0, |handover| handover.began);
+        if std::mem::replace(&mut self.change, change) != change || change == 0 {
+            self.taken.clear();
+        }
+        self.stood_in.retain(|vnode| view.is_owner(*vnode));
+        let mut due = BTreeMap::<u16, Vec<Vnode>>::new();
+        for vnode in view.my_vnodes().into_iter().filter(|vnode| has(*vnode)) {
+            let mut heirs = owners::heirs(view, vnode);
+            heirs.retain(|_| !mutant::active("change_leaves_cold_keys"));
+            heirs.retain(|heir| !self.taken.contains(&(vnode, *heir, view.member(*heir).generation)));
+            match owners::home(view, vnode) {
+                home if home != view.my_index() => {
+                    heirs.extend(home.filter(|home| self.stood_in.contains(&vnode) && !heirs.contains(home)));
+                }
+                home if home != view.owners(vnode).first().copied() => drop(self.stood_in.insert(vnode)),
+                _ => {}
+            }
+            heirs.into_iter().for_each(|heir| due.entry(heir).or_default().push(vnode));
+        }
+        due
+    }
+
+    /// Whether a change has to wait for one of these `heirs`.
+    fn awaits(
+        &mut self,
+        heirs: impl Iterator<Item = u16>,
+        reaches: impl Fn(u16) -> bool,
+        now: Instant,
+    ) -> bool {
+        let (reached, unreached): (Vec<_>, Vec<_>) = heirs.partition(|heir| reaches(*heir));
+        let since = |heir| (heir, self.unreached.get(&heir).copied().unwrap_or(now));
+        self.unreached = unreached.into_iter().map(since).collect();
+        !reached.is_empty() || self.unreached.values().any(|since| now < *since + REACH)
+    }
+
+    fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
+        self.taken.insert((vnode, heir, view.member(heir).generation));
+        self.handed.insert(vnode);
+        if owners::home(view, vnode) == Some(heir) {
+            self.stood_in.remove(&vnode);
+        }
+    }
+}
+
+pub(super) async fn follow(replicas: &Replicas) {
+    let (local, mut duties) = (&replicas.local, Duties::default());
+    while !local.cluster_evicts() {
+        replicas.peers.cores.ticks.next(IDLE).await;
+    }
+    let mut views = local.cluster.subscribe();
+    loop {
+        let view = views.borrow_and_update().clone();
+        // What this node rebuilds, other owners have.
+        let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready);
+        let awaits = duties.awaits(due.keys().copied(), |heir| replicas.can_ask(&view, heir), Instant::now());
+        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), !awaits);
+        let each = due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, *heir, vnodes));
+        let mut is_complete = true;
+        for ((heir, vnodes), taken) in due.iter().zip(join_all(Vec::from_iter(each)).await) {
+            vnodes[..taken].iter().for_each(|vnode| duties.note_taken(&view, *vnode, *heir));
+            is_complete &= taken == vnodes.len();
+        }
+        // Until a change ends, this node keeps its old role too.
+        if due.is_empty() && duties.change == 0 {
+            for vnode in std::mem::take(&mut duties.handed) {
+                demote(&local.store, vnode).await;
+            }
+        }
+        if !is_complete {
+            sleep(RETRY).await;
+        } else if due.is_empty() && views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns how many of `vnodes` the `heir` has taken.
+async fn hand_over(replicas: &Replicas, view: &ClusterView, heir: u16, vnodes: &[Vnode]) -> usize {
+    let Replicas { local, peers } = replicas;
+    let send = |keys: Vec<(HashedKey, u64)>| async move {
+        let mut fences = Vec::from_iter(keys.iter().map(|((vnode, _), fence)| (*vnode, *fence)));
+        fences.dedup();
+        // To the heir, a value that this node has refused looks like one that it has evicted.
+        let serves = || fences.iter().all(|(vnode, fence)| local.refetches_under(*vnode, *fence));
+        let is_taken = serves()
+            && peers.ask(&view.member(heir).node_id, HandOverValues { keys }, TIMEOUT).await?
+            && serves();
+        if is_taken {
+            sometimes("values handed to their heir");
+            local.vnodes.standing.lock().bequest.count_page();
+        }
+        Ok(is_taken)
+    };
+    send_pages(&local.store, vnodes, |key| Some((key, fence(view, key.0))), send).await
+}
+
+async fn demote(store: &Store, vnode: Vnode) {
+    let mut after = None;
+    loop {
+        let hashes = store.hashes(vnode, after, limits::REFETCH_KEYS);
+        hashes.iter().for_each(|hash| store.demote(vnode, *hash));
+        after = hashes.get(limits::REFETCH_KEYS - 1).copied();
+        yield_now().await;
+        if after.is_none() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_node_base::testing::{cluster_of, node_id};
+
+    #[test]
+    fn a_change_waits_only_for_a_while_for_an_heir_beyond_a_broken_link() {
+        let (mut duties, now) = (Duties::default(), Instant::now());
+        let mut awaits = |heirs: &[u16], at| duties.awaits(heirs.iter().copied(), |heir| heir == 1, at);
+        assert!(awaits(&[2], now) && awaits(&[2], now + REACH / 2) && awaits(&[1, 2], now + REACH));
+        assert!(!awaits(&[2], now + REACH) && !awaits(&[], now + REACH));
+    }
+
+    #[test]
+    fn a_stand_in_hands_a_vnode_back_once_its_home_serves_again() {
+        // This node comes second in vnode 2.
+        let (cluster, mut duties) = (cluster_of(3, 3, 4), Duties::default());
+        let due = |duties: &mut Duties| Vec::from_iter(duties.due(&cluster.view(), |_| true));
+        cluster.set_ready(true);
+        assert_eq!(due(&mut duties), []);
+        cluster.observe_reachable(&node_id(2), false);
+        assert_eq!(due(&mut duties), []);
+        cluster.observe_reachable(&node_id(2), true);
+        assert_eq!(due(&mut duties), [(2, vec![Vnode(2)])]);
+        assert_eq!(due(&mut duties), [(2, vec![Vnode(2)])], "until the home has taken it");
+        duties.note_taken(&cluster.view(), Vnode(2), 2);
+        assert_eq!(due(&mut duties), []);
+    }
+}

@@ -1,0 +1,62 @@
+//! Answers the calls by which another owner copies a vnode.
+
+use crate::{LocalReplica, copying::RepairSource, transfer::Asked};
+use shoal_node_base::limits;
+use shoal_peer::message::{Changes, Entries, GetRecencies, ListChanges, Reply, Walk};
+use shoal_proto::types::{NodeId, PullCursor, RebuildPage, ReplicaAnswer, ReplicaOp, UnixMillis};
+use shoal_store::Heir;
+use std::sync::Arc;
+
+impl RepairSource<'_> {
+    /// The next page of the hashes and versions that have changed in a vnode. `None` if this node is no source for it.
+    pub(crate) fn list_changes(&self, peer: &NodeId, call: &ListChanges) -> Option<Changes> {
+        let Walk { generation, source_generation, vnode, after } = call.walk;
+        self.local.may_be_pulled(&[vnode], source_generation).ok()?;
+        // The list has no keys by which to tell what a flush has deleted. A wall clock might take for expired what lives.
+        (self.local.is_swept() && self.local.time.is_trusted()).then_some(())?;
+        self.cluster.observe_generation(peer, generation);
+        let (mut listed, next) =
+            self.store.changes(vnode, call.above, after, limits::LISTED_KEYS, self.local.now());
+        listed.retain(|it| self.local.acceptor().may_list(vnode, it));
+        Some(Changes { listed, next })
+    }
+
+    /// How much and how lately the values of a page were used. No page has more than it answers for.
+    pub(crate) fn recencies(&self, call: &GetRecencies) -> Vec<(u8, Option<UnixMillis>)> {
+        if self.cluster.view().record().is_none_or(|record| call.vnode.0 >= record.table().vnodes()) {
+            return Vec::new();
+        }
+        let hashes = &call.hashes[..call.hashes.len().min(limits::ROUND_PAGE)];
+        let recencies = self.store.recencies(call.vnode, hashes, Heir::Owner);
+        recencies.into_iter().map(|it| (it.uses, it.last_use)).collect()
+    }
+}
+
+/// Replies to a call with the page that a `RebuildPull` would get.
+pub(crate) async fn get_entries(local: Arc<LocalReplica>, peer: NodeId, walk: Walk) -> Reply {
+    let mut answer = match local.try_handle(None, pull(peer, walk)) {
+        Ok(answer) => answer,
+        Err(postponed) => local.wait_for(postponed).await,
+    };
+    local.shorten_answer(&Asked::Other, &mut answer);
+    Reply::GetEntries(entries_of(answer, local.store.is_whole()))
+}
+
+/// The request by which `node` gets the next page of `walk`.
+fn pull(node: NodeId, Walk { generation, source_generation, vnode, after }: Walk) -> ReplicaOp {
+    ReplicaOp::RebuildPull {
+        node,
+        generation,
+        vnodes: vec![vnode],
+        after: after.map(|hash| PullCursor { vnode, hash }),
+        max_bytes: limits::STEP_PAGE_BYTES,
+        source_generation,
+        popular: false,
+    }
+}
+
+/// The page in the answer to that request.
+fn entries_of(answer: ReplicaAnswer, is_whole: bool) -> Option<Entries> {
+    let ReplicaAnswer::RebuildPage(RebuildPage { entries, uses, next }) = answer else { return None };
+    Some(Entries { entries, uses: uses.into(), next: next.map(|cursor| cursor.hash), is_whole })
+}
