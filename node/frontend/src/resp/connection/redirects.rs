@@ -32,7 +32,7 @@ impl Connection<'_> {
     /// Redirects a request with one key at the front of the input. It leaves its `MOVED` waiting.
     pub(super) fn redirect_short(&mut self, short: &Short, now: UnixMillis) -> bool {
         let slot = self.frontend.info.key_slot(&self.input.bytes[short.word(1)]);
-        let hash = if self.follower.is_astray(slot) { xxh3_64(&self.input.bytes[..short.end]) } else { 0 };
+        let hash = self.follower.is_astray(slot).then(|| xxh3_64(&self.input.bytes[..short.end]));
         let Some(moved) = self.moved(short.row, (slot, hash), short.end == self.input.bytes.len(), now)
         else {
             return false;
@@ -45,19 +45,21 @@ impl Connection<'_> {
     /// The `MOVED` for a request that was taken off the input. No node is the right one for keys in several slots.
     #[inline]
     pub(super) fn redirect_request(&mut self, request: &Request, now: UnixMillis) -> Option<CommandError> {
-        let row = self.checks_slots.then(|| request.command())?.filter(|row| row.takes(request.len()))?;
+        let row = self.checks_slots.then(|| request.command())?;
+        let row = row.filter(|row| !row.keys.is_none() && row.takes(request.len()))?;
         let (arguments, info) = (request.to_vec(), &self.frontend.info);
         let mut slots = row.keys_in(&arguments).map(|key| info.key_slot(key));
         let slot = slots.next().filter(|first| slots.all(|slot| slot == *first))?;
-        let hashed = arguments.iter().filter(|_| self.follower.is_astray(slot));
-        let hash = hashed.fold(0, |seed, argument| xxh3_64_with_seed(argument, seed));
+        let hash = || arguments.iter().fold(0, |seed, argument| xxh3_64_with_seed(argument, seed));
+        let hash = self.follower.is_astray(slot).then(hash);
         self.moved(row, (slot, hash), self.input.bytes.is_empty(), now)
     }
 
+    /// Only a command for another node has a `hash`.
     fn moved(
         &mut self,
         row: &Command,
-        (slot, hash): (u16, u64),
+        (slot, hash): (u16, Option<u64>),
         is_last: bool,
         now: UnixMillis,
     ) -> Option<CommandError> {
@@ -69,13 +71,13 @@ impl Connection<'_> {
             session.transaction != Phase::None || self.transaction.is_watching() || row.name == "WATCH";
         let command = Keyed {
             slot,
-            hash,
+            hash: hash.unwrap_or_default(),
             is_read: !row.may_write(),
             is_last,
             is_in_transaction,
             fails_pipelines: session.library.starts_with(b"jedis"),
         };
-        if self.follower.is_astray(slot) {
+        if hash.is_some() {
             self.frontend.redirects.note_stray();
         }
         let address = self.follower.redirect(command, now)?.to_owned();
@@ -103,12 +105,13 @@ impl Connection<'_> {
         // A client that follows the redirect would leave its `WATCH` behind.
         let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.bytes.len();
         let slot = frontend.info.key_slot(&self.input.bytes[key]);
-        let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
-        if let Some(address) = &elsewhere {
-            self.input.bytes.advance(end);
-            session.command = "GET";
-            Writer::new(&mut self.outbox.output, session.protocol).error(&format!("MOVED {slot} {address}"));
-        }
-        elsewhere.is_some()
+        let Some(address) = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now) else {
+            return false;
+        };
+        self.input.bytes.advance(end);
+        session.command = "GET";
+        let moved = CommandError::Moved { slot, address };
+        Writer::new(&mut self.outbox.output, session.protocol).error(&moved.text());
+        true
     }
 }

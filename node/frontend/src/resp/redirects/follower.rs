@@ -77,8 +77,6 @@ struct Strays {
     since: Option<UnixMillis>,
     last: UnixMillis,
     next_move: UnixMillis,
-    /// There is no time for patience.
-    is_urgent: bool,
     pipelined_moves: u32,
     /// A bit for each slot.
     moved: [u64; SLOTS / 64],
@@ -132,8 +130,7 @@ impl Follower {
             // A node that has left may stop at any moment, and be the last one that the client knows.
             let has_left = map.nodes[0].slots == 0;
             let may_begin = would_follow && first.is_ready && (self.is_sure || has_left);
-            strays.is_urgent = has_left;
-            return strays.redirects(command, is_alone, may_begin, now).then_some(&first.address);
+            return strays.redirects(command, is_alone, may_begin, has_left, now).then_some(&first.address);
         }
         if self.has_missed_death && would_follow && has_only_reads && is_last {
             self.has_missed_death = false;
@@ -150,26 +147,26 @@ impl Follower {
 impl Strays {
     fn new(now: UnixMillis) -> Box<Self> {
         let moved = [0; SLOTS / 64];
-        Box::new(Self {
-            since: None,
-            last: now,
-            next_move: now,
-            is_urgent: false,
-            pipelined_moves: 0,
-            moved,
-            redirected: None,
-        })
+        Box::new(Self { since: None, last: now, next_move: now, pipelined_moves: 0, moved, redirected: None })
     }
 
-    /// Whether `command` gets `MOVED`. Unless it `may_begin` a move, it does only if its slot has moved.
-    fn redirects(&mut self, command: Keyed, is_alone: bool, may_begin: bool, now: UnixMillis) -> bool {
+    /// Whether `command` gets `MOVED`. Unless it `may_begin` a move, it does only if its slot has moved. If it `is_urgent`, there is
+    /// no time for patience.
+    fn redirects(
+        &mut self,
+        command: Keyed,
+        is_alone: bool,
+        may_begin: bool,
+        is_urgent: bool,
+        now: UnixMillis,
+    ) -> bool {
         self.last = now;
         // It has come back: its client cannot reach the other node, or that one has another map. go-redis gives up at the fourth
         // `MOVED`, and phpredis never does.
         if self.redirected.take().is_some_and(|hash| is_alone && hash == command.hash) {
             return false;
         }
-        let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS || self.is_urgent;
+        let is_overdue = now.0 >= self.since.get_or_insert(now).0 + PATIENCE_MILLIS || is_urgent;
         let is_due = match is_alone {
             true => is_overdue || now >= self.next_move,
             false => is_overdue && now >= self.next_move && self.pipelined_moves < PIPELINED_MOVES,
