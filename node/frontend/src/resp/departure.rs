@@ -63,9 +63,7 @@ impl RespFrontend {
             sleep(2 * HEARTBEAT).await;
         }
         // Cluster clients may know no other node than those that have left. They learn of the rest from a `MOVED`.
-        let status = self.info.status();
-        let has_left =
-            !status.nodes.iter().any(|node| node.member && node.info.node_id == self.info.me().node_id);
+        let has_left = self.has_left();
         let is_leaving = |session: &Session| {
             told.contains(&session.id)
                 || came_through_sentinel(failover, session)

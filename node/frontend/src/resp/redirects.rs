@@ -25,7 +25,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -44,6 +44,8 @@ pub(super) struct Redirects {
     /// When the map of the cluster port last changed, in milliseconds.
     changed_at: AtomicU64,
     confirmation: Confirmation,
+    /// This node has owned keys since it started, so clients may have it in their maps.
+    has_owned: AtomicBool,
     /// Redirects for the newest map of the RESP port.
     told: AtomicU64,
     /// Hosts from which this node was asked who owns which slots. Held for an instant.
@@ -84,9 +86,18 @@ impl RespFrontend {
         }
     }
 
+    /// Whether this node has handed all its keys over. A gateway, or a node that has yet to join, never had any.
+    ///
+    /// The list of members would tell too late: a node is often stopped before it hears that the change has ended.
+    pub(super) fn has_left(&self) -> bool {
+        let status = self.info.status();
+        let owns = status.nodes.iter().any(|node| node.info.node_id == status.me && node.owned_vnodes > 0);
+        self.redirects.has_owned.fetch_or(owns, Relaxed) && !owns
+    }
+
     /// Gives the connections of a port the present map, and pushes what has moved since the `announced` one.
     fn renew_map(&self, mode: Mode, is_news_anyway: bool, announced: &mut Option<Arc<Map>>) {
-        let Some(map) = Map::of(&*self.info, mode).map(Arc::new) else { return };
+        let Some(map) = Map::of(&*self.info, mode, self.has_left()).map(Arc::new) else { return };
         if mode == Mode::ClusterOnly {
             if self.redirects.on_cluster_port.get().as_ref() != Some(&map) {
                 self.redirects.changed_at.store(self.backend.now().0, Relaxed);

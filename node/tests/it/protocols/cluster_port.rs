@@ -1,12 +1,16 @@
 //! The port that only clients in cluster mode use.
 
 use crate::support::{
-    cluster::{TestCluster, eventually},
+    cluster::{PATIENCE, TestCluster, eventually},
     ports::free_addresses,
     raw::{Raw, command},
 };
 use shoal_membership::ring;
-use std::net::SocketAddr;
+use shoal_node::coordinator::RequestOptions;
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 /// Three nodes, and the addresses of their cluster ports. That of the last node is its RESP port.
 async fn start() -> (TestCluster, [SocketAddr; 3]) {
@@ -120,4 +124,44 @@ async fn every_connection_hears_of_a_death() {
     assert_eq!(pipeline(&mut client, &["HLEN KEY"], &key).await, [":0"]);
     notified.until("SMIGRATED").await;
     notified.until(&addresses[2].to_string()).await;
+}
+
+/// Only a node that has left is in a hurry, and redirects without knowing that the other nodes answer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gateway_redirects_with_the_care_of_a_member() {
+    let (mut cluster, mut addresses) = start().await;
+    let mut gateway = TestCluster::prepare(3, |_| {}).nodes.remove(0);
+    addresses[0] = free_addresses().resp;
+    gateway.config.seeds.clone_from(&cluster.nodes[0].config.seeds);
+    gateway.options.failover.cluster_port = Some(addresses[0].port());
+    cluster.nodes.push(gateway);
+    cluster.start_node(3).await;
+    cluster.wait_known().await;
+
+    let (_, key) = redirected(&cluster, addresses, "HLEN KEY").await;
+    let mut client = Raw::connect(addresses[0]).await;
+    assert_eq!(pipeline(&mut client, &["HLEN KEY", "PING"], &key).await, [":0", "+PONG"]);
+}
+
+/// A node is often stopped before it has heard that the change has ended. Until then it takes itself for a member.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_handed_over_its_keys_waits_for_its_clients_when_it_stops() {
+    let (mut cluster, addresses) = start().await;
+    let _client = redirected(&cluster, addresses, "GET KEY").await;
+    let (coordinator, leaver) = (cluster.node(1).coordinator(), cluster.nodes[0].config.node_id.clone());
+    // On a busy machine the change may outlast the call.
+    let reply = coordinator.operations().members.remove(&leaver, true, &RequestOptions::default()).await;
+    let info = cluster.info(0);
+    let owns_keys = || info.status().nodes.iter().any(|it| it.info.node_id == leaver && it.owned_vnodes > 0);
+    let mut views = cluster.node(0).local().cluster.subscribe();
+    let handed_over = async {
+        while owns_keys() {
+            views.changed().await.unwrap();
+        }
+    };
+    tokio::time::timeout(PATIENCE, handed_over).await.unwrap_or_else(|_| panic!("{reply:?}"));
+
+    let began = Instant::now();
+    cluster.stop_node(0).await;
+    assert!(began.elapsed() >= Duration::from_secs(1), "it took {:?}", began.elapsed());
 }

@@ -128,9 +128,10 @@ impl Follower {
         if !map.is_own(slot) {
             let strays = self.strays.get_or_insert_with(|| Strays::new(now));
             // A node that has left may stop at any moment, and be the last one that the client knows.
-            let has_left = map.nodes[0].slots == 0;
-            let may_begin = would_follow && first.is_ready && (self.is_sure || has_left);
-            return strays.redirects(command, is_alone, may_begin, has_left, now).then_some(&first.address);
+            let may_begin = would_follow && first.is_ready && (self.is_sure || map.has_left);
+            return strays
+                .redirects(command, is_alone, may_begin, map.has_left, now)
+                .then_some(&first.address);
         }
         if self.has_missed_death && would_follow && has_only_reads && is_last {
             self.has_missed_death = false;
@@ -280,11 +281,24 @@ mod tests {
         assert_eq!(connection.send(&[read(SECOND)]), [None]);
     }
 
+    fn without_own_slots() -> Map {
+        let mut map = map(3);
+        map.places.fill(1);
+        map.nodes[0].slots = 0;
+        map
+    }
+
+    #[test]
+    fn a_gateway_sends_nobody_to_a_silent_node() {
+        let mut connection = Connection { has_silent_node: true, ..Connection::of(without_own_slots()) };
+        assert_eq!(connection.send(&[read(SECOND)]), [None]);
+        connection.has_silent_node = false;
+        assert_eq!(connection.send(&[read(SECOND)]), [Some(1)]);
+    }
+
     #[test]
     fn a_node_that_has_left_redirects_at_once() {
-        let (mut connection, mut left) = (Connection::of(map(3)), map(3));
-        left.places.fill(1);
-        left.nodes[0].slots = 0;
+        let (mut connection, left) = (Connection::of(map(3)), Map { has_left: true, ..without_own_slots() });
         connection.redirects.changed_at.store(connection.now, Relaxed);
         connection.redirects.on_cluster_port.set(left.into());
         assert_eq!(connection.send(&[read(OWN), read(OWN)]), [Some(1); 2]);

@@ -22,6 +22,8 @@ pub(super) struct Map {
     pub(super) places: Vec<u16>,
     /// Most members seem to be dead. A node that is cut off comes first for everything, and must draw no clients.
     pub(super) is_of_minority: bool,
+    /// This node has owned keys, and owns none now.
+    pub(super) has_left: bool,
 }
 
 /// A node that comes first for some slots.
@@ -38,7 +40,7 @@ pub(super) struct First {
 
 impl Map {
     /// `None` while there is no ring.
-    pub(super) fn of(info: &dyn ClusterInfo, mode: Mode) -> Option<Self> {
+    pub(super) fn of(info: &dyn ClusterInfo, mode: Mode, has_left: bool) -> Option<Self> {
         let status = info.status();
         let members = || status.nodes.iter().filter(|node| node.member);
         let is_of_minority = 2 * members().filter(|node| node.live).count() < members().count();
@@ -64,7 +66,7 @@ impl Map {
             slots.fill(place as u16);
             nodes[place].slots += slots.len();
         }
-        (!ranges.is_empty()).then_some(Self { nodes, places, is_of_minority })
+        (!ranges.is_empty()).then_some(Self { nodes, places, is_of_minority, has_left })
     }
 
     pub(super) fn is_own(&self, slot: u16) -> bool {

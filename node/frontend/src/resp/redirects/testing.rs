@@ -16,6 +16,7 @@ pub(super) fn map(nodes: usize) -> Map {
         nodes: (0..nodes).map(first).collect(),
         places: (0..SLOTS).map(|slot| place(slot) as u16).collect(),
         is_of_minority: false,
+        has_left: false,
     }
 }
 

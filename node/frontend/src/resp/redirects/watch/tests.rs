@@ -131,7 +131,7 @@ fn connections_are_watched_anew_when_nodes_have_come_or_gone() {
     let (redirects, mut watch) = (Redirects::default(), Watch::default());
     assert!(!watch.is_on(&redirects));
     for _ in 0..2 {
-        redirects.update(Arc::new(Map::of(&ThreeNodes, Mode::Cluster).unwrap()));
+        redirects.update(Arc::new(Map::of(&ThreeNodes, Mode::Cluster, false).unwrap()));
         assert!(watch.is_on(&redirects));
         assert_eq!(watch.map.take().unwrap().nodes[1].address, "127.0.0.1:2");
         assert!(!watch.is_on(&redirects));
