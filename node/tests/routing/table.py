@@ -43,8 +43,7 @@ LIBRARIES = {
 KINDS = ["strings", "hashes", "pipelines"]
 # ioredis refuses a pipeline for several nodes, and phpredis has only transactions.
 IN_ONE_SLOT = ["ioredis", "phpredis"]
-# node-redis is only in the whole table: now and then it does not follow the replacement, for a cause that is not known.
-QUICK = ["redis-py hashes", "redis-py pipelines", "ioredis hashes", "ioredis pipelines"]
+QUICK = ["redis-py hashes", "redis-py pipelines", "ioredis hashes", "ioredis pipelines", "node-redis strings"]
 MACHINES = range(8)
 
 
