@@ -7,10 +7,8 @@ use crate::support::{
 };
 use shoal_membership::ring;
 use shoal_node::coordinator::RequestOptions;
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Duration};
+use tokio::time::Instant;
 
 /// Three nodes, and the addresses of their cluster ports. That of the last node is its RESP port.
 async fn start() -> (TestCluster, [SocketAddr; 3]) {
