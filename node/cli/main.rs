@@ -1,5 +1,5 @@
-//! The `shoal` command: the server, the operator's commands and the client's commands. Each has a file or a folder, and
-//! `command_line` lists them.
+//! The `shoal` command: the server, the operator's commands and the client's commands. `command_line` lists them,
+//! and names the module that runs each.
 
 mod bench;
 mod cells;

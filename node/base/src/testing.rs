@@ -89,7 +89,7 @@ pub fn view_of(nodes: usize, replicas: usize, vnodes: usize) -> Arc<ClusterView>
     cluster_of(nodes, replicas, vnodes).view()
 }
 
-/// The same view once `node` has begun this generation.
+/// The view of [`cluster_of`] once `node` has begun this generation.
 pub fn with_generation(
     nodes: usize,
     replicas: usize,

@@ -57,7 +57,10 @@ mod tests {
             ("shoal::cli::run", "shoal::run"),
             ("shoal_node::assembly::running", "shoal_node::assembly::running"),
             ("shoal_node::coordinator::atomic::driver", "shoal_node_coordinator::atomic::driver"),
-            ("shoal_node::coordinator::quorum::hints::log", "shoal_node_coordinator::hinted_handoff::log"),
+            (
+                "shoal_node::coordinator::quorum::hints::log",
+                "shoal_node_coordinator::hinted_handoff::logging",
+            ),
             ("shoal_node::frontend::resp::connection", "shoal_node_frontend::resp::connection"),
             ("shoal_node::replica::ledger", "shoal_node_replica::ring::ledger"),
             ("shoal_node::replica::local", "shoal_node_replica::local"),

@@ -13,8 +13,8 @@
 
 use crate::{
     Coordinator, CoordinatorError, Expiry, ExpiryCondition, Outcome, RequestOptions,
+    last_write_wins::expires_at,
     quorum::{Found, Written},
-    tags::expires_at,
 };
 use shoal_commands::touch;
 use shoal_peer::batch::Touch;

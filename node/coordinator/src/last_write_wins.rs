@@ -1,4 +1,5 @@
-//! Tags of new versions: made by this node's clock, or by a client.
+//! Last write wins: each write gets a *tag*, its timestamp, from this node's clock or from its client. Owners keep the version with
+//! the largest, by the order in `proto/src/types/last_write_wins.rs`.
 //!
 //! Clients make tags from the time that nodes send them (`clock_ms`). The coordinator refuses a tag more than 500 ms ahead of the
 //! cluster's time, unless it has seen a larger one. No other node refuses it later, since an accepted write must replicate.

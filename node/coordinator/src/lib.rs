@@ -3,7 +3,7 @@
 //! This crate is a part of `shoal-node`. Only the items that `shoal-node` re-exports are a stable API.
 //!
 //! - `quorum` runs plain reads and writes over the owners of their keys. `plain` is its API, `expire`
-//!   decides changes of expiry, and `tags` makes the tags of writes.
+//!   decides changes of expiry, and `last_write_wins` makes the tags of writes.
 //! - `read_repair` mends the owners that a read finds behind, and `hinted_handoff` keeps the writes for those that are away.
 //! - `full_cache` decides when a miss is final although owners evict.
 //! - `atomic` has one owner lead the operations that read and change keys in one step. `leader_changes` tells when another one does.
@@ -44,6 +44,7 @@ mod full_cache;
 mod hiccups;
 mod hinted_handoff;
 mod hot;
+mod last_write_wins;
 mod late_owners;
 mod leader_changes;
 mod lease;
@@ -61,7 +62,6 @@ mod released;
 mod request;
 mod suspects;
 mod swap;
-mod tags;
 pub mod testing;
 mod tracking;
 mod wire;

@@ -13,7 +13,7 @@ use shoal_membership::ClusterView;
 use shoal_node_base::{limits, metrics::Operation};
 use shoal_node_replica::{
     inspect_one, item,
-    owners::{Prospect, rank},
+    read_order::{Prospect, rank},
 };
 use shoal_proto::types::{
     Consistency, Decision, Entry, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis, Value,

@@ -2,7 +2,7 @@
 
 mod batches;
 mod logging;
-mod replies;
+mod reply_charges;
 mod throttle;
 
 pub(super) use logging::Subject;
@@ -13,7 +13,7 @@ use futures::{
     future::{BoxFuture, join_all},
     stream::{BoxStream, StreamExt as _},
 };
-use replies::Unencoded;
+use reply_charges::Unencoded;
 use shoal_commands::program::Call;
 use shoal_node_base::{
     auth::Identity,

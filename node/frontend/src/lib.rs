@@ -1,6 +1,9 @@
 //! The frontends. Each translates its protocol to a [`Command`] and a [`Reply`] to its protocol; nothing else reaches the
 //! coordinator.
 //!
+//! [`resp`], `memcached`, `http` and [`grpc`] are the protocols. All run their requests through a [`Dispatcher`], after an
+//! [`Authorizer`] has checked the client. [`error_map`] words the errors for each.
+//!
 //! This crate is a part of `shoal-node`. Only the items that `shoal-node` re-exports are a stable API.
 
 mod admission;
@@ -18,7 +21,7 @@ pub mod http;
 #[cfg(not(madsim))]
 pub mod memcached;
 // The simulator knows no connections.
-mod order;
+mod earlier_writes;
 #[cfg(not(madsim))]
 pub mod places;
 mod receive;
@@ -34,7 +37,6 @@ pub use backend::Backend;
 pub(crate) use batch::execute_all;
 pub use dispatcher::{Answered, Dispatcher, Waiting};
 use shoal_commands::program;
-use shoal_node_coordinator::wrong_type;
 pub use tracking::changes::report_changes;
 
 /// The first name of [`Authorizer`].

@@ -7,7 +7,7 @@
 //!
 //! **Serving requests**
 //!
-//! - `local` serves plain reads and writes of this node's copy. `owners` says which owners a request asks first.
+//! - `local` serves plain reads and writes of this node's copy. `read_order` says which owners a request asks first.
 //! - `paxos` takes part in the rounds that decide atomic operations. `leadership` claims the leases for edits at ONE.
 //! - `leases` lets one client load a missing value.
 //!
@@ -16,7 +16,7 @@
 //! - `anti_entropy` compares the owners of each vnode, and mends their differences.
 //! - `rebuild` fills a node that has restarted or joined. `copying` has what it shares with anti-entropy.
 //! - `snapshot` keeps the memory through a restart, and `region` replicates to other clusters.
-//! - `full_cache` has all that is needed only once memory is full.
+//! - `full_cache` has the mechanisms that are needed only once memory is full.
 //!
 //! **Agreeing with the other members**
 //!
@@ -32,10 +32,10 @@ pub mod fuzzing;
 pub mod leadership;
 mod leases;
 pub mod local;
-pub mod owners;
 pub mod pacing;
 mod paxos;
 mod peers;
+pub mod read_order;
 pub mod rebuild;
 pub mod region;
 mod released;

@@ -4,9 +4,9 @@ mod connect;
 mod dialling;
 mod link_set;
 mod links;
-mod messages;
 pub(crate) mod outcomes;
 mod pages;
+mod published;
 pub(crate) mod server;
 mod slowness;
 

@@ -2,7 +2,7 @@
 //!
 //! A snapshot is valid while the state file has its checksum. A start that goes on to serve removes that, whether it has used the
 //! snapshot or not. One that fails or is interrupted before leaves both to the next. An old image of the disk brings
-//! back both: only the co-owners can tell that (`rebuild/resumed.rs`).
+//! back both: only the co-owners can tell that (`node/replica/src/rebuild/resumed.rs`).
 
 use super::{NodeError, StartOptions};
 use rand::Rng as _;

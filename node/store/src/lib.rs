@@ -11,7 +11,7 @@
 //! ```
 //!
 //! - A key holds a value or a tombstone (deleted or expired), and only ever moves up in the order of versions, until it is
-//!   evicted or its tombstone is dropped.
+//!   evicted or its tombstone is dropped. `eviction/` chooses what goes when memory is full.
 //! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it: see
 //!   `shard/tombstones.rs`. Where the policy spares keys, some writes may exceed the limit: see `shard/eviction/admission.rs`.
 //! - No value is returned past its expiry; time is an argument.
@@ -113,9 +113,9 @@ pub use eviction::holders::Holders;
 #[doc(hidden)]
 pub use eviction::spared::Footprint;
 pub use eviction::{
-    copies::Hits,
     doubts::InDoubt,
     policy::{EvictionPolicy, MemoryPolicy},
+    read_reports::Hits,
     recency::{Heir, Recency},
     refetch::Refetch,
     roles::Role,

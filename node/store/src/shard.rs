@@ -49,7 +49,7 @@ use crate::eviction::{
     slack::Slack,
 };
 use cooling::Cooling;
-use eviction::{admission::Allowance, copies::Copies, edited::Edited, refetch::Refetches};
+use eviction::{admission::Allowance, copy_order::Copies, edited::Edited, refetch::Refetches};
 use shoal_membership::hooks::CopyFate;
 use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 use std::{

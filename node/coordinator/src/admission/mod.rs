@@ -125,7 +125,7 @@ impl Coordinator {
         let view = self.cluster.glance();
         let awaits_slow = |vnode| match level {
             Consistency::One => {
-                shoal_node_replica::owners::home(&view, vnode).is_some_and(|it| view.is_slow(it))
+                shoal_node_replica::full_cache::homes::home(&view, vnode).is_some_and(|it| view.is_slow(it))
             }
             _ => view.owners(vnode).iter().any(|it| view.is_slow(*it)),
         };

@@ -4,7 +4,7 @@
 
 use super::{
     forward::{Attempted, Forwarding},
-    replies::{Reply, is_success},
+    leader_waits::{Reply, is_success},
     vnode_of,
 };
 use crate::{Coordinator, CoordinatorError, RequestOptions};

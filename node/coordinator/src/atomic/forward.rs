@@ -1,8 +1,8 @@
 //! Sends an operation to the leader of its keys, and repeats it under its number until there is an answer.
 
 use super::{
+    leader_waits::{Patience, Reply},
     patience,
-    replies::{Patience, Reply},
 };
 use crate::{Coordinator, CoordinatorError, Plan};
 use shoal_commands::{REBUILDING, program};

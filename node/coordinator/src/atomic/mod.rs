@@ -55,6 +55,7 @@ pub(crate) mod flight;
 mod forward;
 mod in_place;
 pub(crate) mod leader;
+mod leader_waits;
 mod memory_check;
 mod numbering;
 mod offer;
@@ -64,7 +65,6 @@ pub(crate) mod phase;
 mod proposal;
 pub(crate) mod queue;
 mod replication;
-mod replies;
 mod round;
 #[cfg(test)]
 mod round_tests;

@@ -11,7 +11,7 @@ use crate::{
         read::Mode,
     },
 };
-use shoal_node_replica::owners::home;
+use shoal_node_replica::full_cache::homes::home;
 use shoal_peer::Completeness;
 use std::time::Duration;
 

@@ -13,11 +13,11 @@
 //! hands its hints to other members; those of a killed node are lost.
 
 mod hand_over;
-mod log;
+mod logging;
 
 use crate::quorum::plan::Plan;
 use bytes::Bytes;
-use log::{Fate, Log};
+use logging::{Fate, Log};
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_node_base::{limits, metrics::Metrics, mutant};

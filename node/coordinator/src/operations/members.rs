@@ -1,4 +1,4 @@
-//! Begins the changes of members that operators ask for; `ring` plans them, and brings them to their end.
+//! Begins the changes of members that operators ask for; the replica's `ring` plans them, and brings them to their end.
 
 mod unattended;
 

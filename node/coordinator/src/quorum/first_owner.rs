@@ -4,7 +4,7 @@
 //! and the coordinator keeps to that owner for a while, even if it is late. Other reads prefer, among equals, an owner to which a message is about to leave.
 
 use shoal_membership::{ClusterView, ring::SLOTS};
-use shoal_node_replica::owners::{Prospect, is_near, rank};
+use shoal_node_replica::read_order::{Prospect, is_near, rank};
 use shoal_proto::types::{UnixMillis, Vnode};
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},

@@ -7,8 +7,9 @@ use super::{
 use crate::{
     Coordinator, CoordinatorError, ExistedReply, Expiry, GetReply, RequestOptions, SetReply,
     expire::{Decision, Expire},
-    floor, levels,
-    tags::expires_at,
+    floor,
+    last_write_wins::expires_at,
+    levels,
 };
 use arc_swap::Guard;
 use shoal_membership::ClusterView;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - `read` and `write` are the two state machines. `plan` and `goal` name owners and quorums, and `backoff` says when a request
-//!   tries again. They are pure.
+//!   tries again. All but `backoff` are pure.
 //! - `batch` is their one driver. It also drives [read repair](crate::read_repair), which is a write within a read.
 //! - `first_owner` says whom a read asks first.
 //! - `local` serves a request that waits for no other node, and `gathered` sends such writes on.

@@ -8,7 +8,7 @@ use super::Goal;
 use crate::CoordinatorError;
 use shoal_membership::ClusterView;
 use shoal_node_base::mutant;
-use shoal_node_replica::owners::{Prospect, rank};
+use shoal_node_replica::read_order::{Prospect, rank};
 use shoal_proto::types::{Consistency, Fence, Key, Owners, Vnode};
 use std::time::Duration;
 

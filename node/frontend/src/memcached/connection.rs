@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Backend as _, Command, Dispatcher,
-    order::Written,
+    earlier_writes::Written,
     receive::{linger, receive},
 };
 use bytes::BytesMut;

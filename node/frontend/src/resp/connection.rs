@@ -4,14 +4,14 @@
 //! `output_limit` or half of `client_memory` is unread, or half of that for values below 64 KiB.
 //!
 //! `socket` fills the `input` and drains the `replies`. In between it gives `commands` a turn, which takes each request down the
-//! `fast_path` or has `requests` prepare it. `order` says when a command must wait, and `news` adds what the client has not asked for.
+//! `fast_path` or has `requests` prepare it. `overtaking` says when a command must wait, and `news` adds what the client has not asked for.
 //! `tracking` notes what a client with a cache reads and writes, and `revocation` follows changes of credentials.
 
 mod commands;
 mod fast_path;
 mod input;
 mod news;
-mod order;
+mod overtaking;
 mod redirects;
 mod replies;
 mod requests;
@@ -36,7 +36,7 @@ use super::{
 use crate::Dispatcher;
 use bytes::Bytes;
 use input::Input;
-use order::Order;
+use overtaking::Order;
 use replies::Outbox;
 use revocation::UnderWay;
 use shoal_commands::program;

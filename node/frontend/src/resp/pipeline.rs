@@ -11,7 +11,7 @@
 //! Any other command runs by itself. The replies to a pipeline leave together, unless one takes over 5 ms or the client sends
 //! more meanwhile. Those of one batch always wait for each other.
 //!
-//! [`overlap`] says which commands may be under way together. With `pipeline_order = "slot"`, [`slots`] applies that to each slot.
+//! [`overlap`] says which commands may be under way together. With `pipeline_order = "slot"`, [`slot_order`] applies that to each slot.
 //! The reads of a transaction overlap only in [`ordered_reads`].
 
 mod alone;
@@ -26,7 +26,7 @@ mod oversized;
 mod quorum_batch;
 mod same_slot;
 mod set_expire;
-pub(super) mod slots;
+pub(super) mod slot_order;
 mod throttle;
 
 use super::{
@@ -55,7 +55,7 @@ use same_slot::SameSlotBatch;
 use shoal_node_base::{limits, metrics::Tally};
 use shoal_node_coordinator::{CoordinatorError, Permit};
 use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
-use slots::{OpenSlots, Stretch};
+use slot_order::{OpenSlots, Stretch};
 use std::sync::Arc;
 use throttle::Admission;
 use tokio::time::Instant;

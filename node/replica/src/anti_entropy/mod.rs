@@ -5,7 +5,8 @@
 //! ```
 //!
 //! [`decide`] says whose turn it is and what answers come to, [`mend`] what is missing where; this drives, and `bring` sends
-//! what is missing. `answers` is the part of the other owners.
+//! what is missing. `answers` is the part of the other owners. `seal_holds` makes a pass wait for a flush.
+//! `backpressure` and `write_limits` slow down the writers whose tombstones come faster than passes settle them.
 //!
 //! Any owner may drive a pass, and two at once do no harm: an owner takes part under one vector of
 //! generations, and raises its watermarks only. Settling needs every owner. While one is away the others only compare

@@ -1,7 +1,8 @@
 //! What anti-entropy and rebuilds share: one owner copies from another.
 //!
-//! [`RepairSource`] answers another owner, in `anti_entropy/answers.rs` and `rebuild/answers.rs`. `digests` tells whether both hold the
-//! same version of a key. [`RepairTarget`] stores what this node gets from one, in `take_over`. `window` bounds the pages under way.
+//! [`RepairSource`] answers another owner, in `anti_entropy/answers.rs` and `rebuild/answers.rs`.
+//! [`RepairTarget`] stores what this node gets from one, in `take_over`. `window` bounds the pages under way.
+//! Only programs of earlier releases call `digests` and `released`.
 
 mod digests;
 mod released;

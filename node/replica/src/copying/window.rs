@@ -1,4 +1,4 @@
-//! Keeps the pages of rebuilds and anti-entropy from filling the network. Their processor time is the matter of `cores/slices.rs`.
+//! Keeps the pages of rebuilds and anti-entropy from filling the network. Their processor time is the matter of `node/base/src/cores/slices.rs`.
 //!
 //! A ping on the stream of the clients' operations waits for the same wires as they do. While it returns nearly as soon as it ever
 //! has, more pages may be under way; otherwise fewer.

@@ -1,33 +1,13 @@
-//! Pure: which owners keep a key when memory is short, and in which order requests ask them.
+//! Pure: which owners keep a key when memory is short.
 //!
 //! A key's *home* is its first owner that is alive and ready. That one keeps it however cold it is. The *partner* of an owner keeps
 //! the keys that are popular on that owner. The home's partner also keeps those that were last changed through a quorum. In a change of
 //! members, the *heirs* of an owner are to keep what it may hold alone.
 
+use crate::read_order::is_near;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Owners, Phase, Vnode};
 use shoal_store::Role;
-use std::time::Duration;
-
-/// What a request knows of an owner beside its view of the cluster.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Prospect {
-    pub lateness: Duration,
-    /// It is among those that [keep no cold keys](without_cold_keys), and the request needs several copies.
-    pub may_lack_key: bool,
-    /// It stands in the coordinator's zone.
-    pub is_near: bool,
-}
-
-/// The smallest is asked first, and of equals the first in the preference list.
-#[inline]
-pub fn rank(
-    view: &ClusterView,
-    owner: u16,
-    Prospect { lateness, may_lack_key, is_near }: Prospect,
-) -> impl Ord + use<> {
-    (!view.member(owner).live, !view.is_ready(owner), view.is_slow(owner), lateness, may_lack_key, !is_near)
-}
 
 /// The home and its partner among `candidates`, which are in the order of a preference list.
 #[inline]
@@ -91,12 +71,6 @@ pub(crate) fn own_partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
 /// The owners of `vnode` beside this node that serve reads, in the order of its preference list.
 pub(crate) fn others_serving(view: &ClusterView, vnode: Vnode) -> impl Iterator<Item = u16> {
     serving(view, vnode).filter(|owner| Some(*owner) != view.my_index())
-}
-
-/// Whether `owner` stands in the zone of `member`. A gateway is no member.
-pub fn is_near(view: &ClusterView, member: Option<u16>, owner: u16) -> bool {
-    let zone = |index: u16| view.record().map(|record| &record.members()[usize::from(index)].zone);
-    member.and_then(zone) == zone(owner)
 }
 
 /// The first of `others` that is in another zone than `holder`, or else the first.

@@ -12,7 +12,7 @@
 //! **Cost:** that can still happen to the first write through another node, for as long as it travels.
 
 use super::fills::RecentMisses;
-use crate::{LocalReplica, owners::home};
+use crate::{LocalReplica, full_cache::homes::home};
 use parking_lot::Mutex;
 use shoal_membership::ClusterView;
 use shoal_node_base::mutant;

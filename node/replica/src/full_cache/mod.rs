@@ -1,5 +1,6 @@
 //! What a replica needs only once memory is full. Owners then evict by themselves, so a key may have fewer copies than owners.
 //!
+//! - `homes` says which owners keep a key.
 //! - `misses` tells whether another owner could have a key that this node lacks.
 //! - `fills` lets the write that follows a miss wait for a later message.
 //! - `second_copies` keeps popular keys on two owners.
@@ -8,6 +9,7 @@
 
 pub mod doubts;
 mod fills;
+pub mod homes;
 pub(crate) mod misses;
 pub mod second_copies;
 pub(crate) mod spared;

@@ -6,7 +6,7 @@
 //!
 //! `flush` and `listing` serve what is about all keys, and `activity` tells when keys were changed and used. `vnodes` knows how far the
 //! memory can be trusted, and `stamp` whether a request may be served here. `lag` knows where this copy may lack an edit that this node
-//! has coordinated, and `losses` when it has last failed to keep a write.
+//! has coordinated, and `lost_writes` when it has last failed to keep a write.
 
 mod activity;
 pub(crate) mod batch;
@@ -14,7 +14,7 @@ mod dispatch;
 pub(crate) mod flush;
 mod lag;
 pub(crate) mod listing;
-mod losses;
+mod lost_writes;
 pub(crate) mod plain_writes;
 pub(crate) mod postponed;
 pub(crate) mod query;

@@ -1,6 +1,6 @@
 //! This owner's part in what arrives from other regions.
 
-use crate::{LocalReplica, owners::home};
+use crate::{LocalReplica, full_cache::homes::home};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Arrival, Change, Fence, Refusal, Trust, Vnode};
 

@@ -50,7 +50,7 @@ pub struct VnodeStates {
     #[doc(hidden)]
     pub misses: Misses,
     #[doc(hidden)]
-    pub losses: super::losses::Losses,
+    pub losses: super::lost_writes::Losses,
     #[doc(hidden)]
     pub write_limits: crate::anti_entropy::write_limits::WriteLimits,
     pub(crate) seal_holds: crate::anti_entropy::seal_holds::SealHolds,

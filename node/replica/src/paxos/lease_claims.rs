@@ -1,4 +1,4 @@
-//! This owner's part in leader leases: it answers claims, and keeps its own terms. `leadership` makes the claims.
+//! This owner's part in leader leases: it answers claims, and keeps its own terms. `crate::leadership` makes the claims.
 
 use super::{Acceptor, LeaderLease, Term};
 use crate::local::batch::admits;

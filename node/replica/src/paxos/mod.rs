@@ -1,4 +1,4 @@
-//! This node as an acceptor in rounds of Paxos, which decide atomic operations. Their leader is `coordinator::atomic`.
+//! This node as an acceptor in rounds of Paxos, which decide atomic operations. Their leader is in `node/coordinator/src/atomic/`.
 //!
 //! [`Acceptor`] answers, and nothing outside this folder reads or changes a promise.
 //!
@@ -6,7 +6,7 @@
 //! - `witness`: both phases in one message
 //! - `staging`: edits of several keys
 //! - `in_place`: edits that wait for no other owner
-//! - `leadership`: the leases that allow them
+//! - `lease_claims`: the leases that allow them
 //! - `unconfirmed`: those of them that no other owner has stored yet
 //! - `missed_expiry`: changes of expiry that a round has not seen
 //! - `batch`: unpacks the messages of rounds from a batch
@@ -19,7 +19,7 @@ mod first_edits;
 mod in_place;
 mod lanes;
 mod leader_lease;
-mod leadership;
+mod lease_claims;
 mod missed_expiry;
 mod outputs;
 mod promises;

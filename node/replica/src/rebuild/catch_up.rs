@@ -1,6 +1,6 @@
 //! Copies what an owner has missed before keys get fewer owners. It votes meanwhile, and counts as one of its own sources.
 
-use super::{Base, Job, Rebuild, Source, change_of, co_owners, decide};
+use super::{Base, Job, Rebuild, Source, change_of, co_owners, next_step};
 use crate::ring;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{EditBallot, NodeId, Vnode};
@@ -59,7 +59,7 @@ impl Rebuild {
             let stays = |node: &NodeId| {
                 view.owner_sets(vnode).all(|set| set.iter().any(|it| view.member(*it).node_id == *node))
             };
-            if let Some(sources) = decide::catch_up(&co_owners, stays) {
+            if let Some(sources) = next_step::catch_up(&co_owners, stays) {
                 jobs.push(Job {
                     vnode,
                     base,

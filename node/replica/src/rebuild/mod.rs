@@ -1,4 +1,4 @@
-//! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
+//! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `next_step`
 //! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
 //! `returned` those that were away, and `resumed` checks a snapshot. `dial_back` waits for the calls of the other members, and
 //! `journal` logs. `full_cache/spared/` deals with a lack of room. A source serves a rebuild in `answers`, `walks` and `most_used`.
@@ -11,17 +11,17 @@
 //! of its spared values has no room. Any other value without room counts as evicted.
 //!
 //! Each entry travels once: one source sends all, and the others list their versions (`rebuild/copy.rs`). It runs
-//! in the background (`cores/slices.rs`), and asks for fewer pages when they fill the network (`copying/window.rs`).
+//! in the background (`node/base/src/cores/slices.rs`), and asks for fewer pages when they fill the network (`copying/window.rs`).
 //!
 //! Under `wtinylfu` and `lfu`, a restarted node copies the most used tenth of its entries first, and inherits their use counts.
 
 mod answers;
 mod catch_up;
 mod copy;
-mod decide;
 mod dial_back;
 mod journal;
 mod most_used;
+pub mod next_step;
 mod resumed;
 mod returned;
 mod source;
@@ -29,7 +29,7 @@ mod suspended;
 pub(crate) mod walks;
 mod warm_up;
 
-pub use decide::{CoOwner, Decision, decide};
+pub use next_step::{CoOwner, Decision, decide};
 pub use resumed::displaced;
 
 use crate::{
@@ -267,7 +267,7 @@ impl Rebuild {
                 continue;
             }
             let pulled = self.pulled.get(&vnode).map(|it| &it.sources);
-            let co_owners = decide::without_outdated(co_owners(view, vnode, &answers, pulled));
+            let co_owners = next_step::without_outdated(co_owners(view, vnode, &answers, pulled));
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
             let is_orphaned = self.replicas.local.vnodes.is_orphaned(vnode);
             let is_hopeless = (is_orphaned || self.resumed.is_outdated(vnode))
@@ -276,7 +276,7 @@ impl Rebuild {
             let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
             let is_recovered = view.record().is_some_and(|it| self.replicas.local.ring.is_recovery(it));
             if self.covered.contains(&vnode) || is_recovered {
-                decision = decide::with_one_source(decision, &co_owners);
+                decision = next_step::with_one_source(decision, &co_owners);
             }
             self.trust_writes(view, vnode, &decision, &co_owners);
             match decision {
@@ -295,7 +295,7 @@ impl Rebuild {
                         // The wait begins anew at the next step, however long the copy takes.
                         self.hopeful.remove(&vnode);
                     }
-                    decide::spread(&mut sources, &mut firsts);
+                    next_step::spread(&mut sources, &mut firsts);
                     let sources = sources.into_iter().map(|it| Source::of(it, &co_owners)).collect();
                     begins |= !self.pulled.contains_key(&vnode);
                     let base = self.pulled.entry(vnode).or_default().base;
@@ -401,7 +401,7 @@ impl Rebuild {
 
     /// Seals the vnode even before its first pass of anti-entropy: the store keeps eviction records only of sealed vnodes.
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {
-        let (sealed, settled) = decide::agreed(co_owners);
+        let (sealed, settled) = next_step::agreed(co_owners);
         self.replicas.local.repair_target().adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
         for (_, state) in co_owners.iter().filter_map(|co_owner| co_owner.answer.as_ref()) {
             self.replicas.local.store.adopt_region_marks(vnode, state.regions.as_ref(), state.settled);

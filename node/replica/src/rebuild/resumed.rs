@@ -12,7 +12,7 @@
 //!
 //! **Cost:** a rollback goes unnoticed if nothing was settled since the snapshot, and all co-owners have restarted, too.
 
-use super::{ANSWER, RETRY, Rebuild, co_owners, decide};
+use super::{ANSWER, RETRY, Rebuild, co_owners, next_step};
 use crate::{LocalReplica, Trust};
 use futures::future::{join_all, join3};
 use shoal_membership::ClusterView;
@@ -113,7 +113,7 @@ impl Rebuild {
         self.resumed.is_spent |= *self.cluster.forgotten_generation().borrow() > 0;
         let mut outdated = Vec::new();
         for (vnode, own) in &self.resumed.unchecked {
-            let ahead = decide::confirmed_without(
+            let ahead = next_step::confirmed_without(
                 own.sealed,
                 own.confirmed,
                 &co_owners(view, *vnode, &answers, None),

@@ -5,7 +5,7 @@
 //!
 //! It takes no part in anti-entropy meanwhile, and gives up after 5 s without progress.
 
-use super::{Base, Job, Rebuild, Source, co_owners, decide};
+use super::{Base, Job, Rebuild, Source, co_owners, next_step};
 use crate::{LocalReplica, Replicas, Trust};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_node_base::mutant;
@@ -60,7 +60,8 @@ impl Rebuild {
         let asked = Instant::now();
         let (answers, mut jobs) = (self.ask_all(view, vnodes).await, Vec::new());
         self.returned.left.retain(|vnode, pulled| {
-            let Some(sources) = decide::after_return(&co_owners(view, *vnode, &answers, Some(pulled))) else {
+            let Some(sources) = next_step::after_return(&co_owners(view, *vnode, &answers, Some(pulled)))
+            else {
                 return false;
             };
             let sources = sources.into_iter().map(Source::beside_own).collect();

@@ -25,7 +25,7 @@ pub(crate) struct Source {
 impl Source {
     /// For a node that does not vote yet, and takes over the source's watermark.
     pub(super) fn of((node, generation): (NodeId, u64), co_owners: &[CoOwner]) -> Self {
-        Self { confirmed: super::decide::confirmed(co_owners, &node), node, generation }
+        Self { confirmed: super::next_step::confirmed(co_owners, &node), node, generation }
     }
 
     /// For a node that keeps its own watermarks.

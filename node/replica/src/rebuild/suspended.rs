@@ -4,9 +4,8 @@
 //! pause. A pass without it covers every write that it has acknowledged, so then any one co-owner has them all.
 
 use super::{
-    ANSWER, CoOwner, Rebuild, co_owners,
-    decide::{self, Memory},
-    my_place,
+    ANSWER, CoOwner, Rebuild, co_owners, my_place,
+    next_step::{self, Memory},
 };
 use shoal_membership::ClusterView;
 use shoal_node_base::{config::OnLoss, mutant};
@@ -57,7 +56,7 @@ impl Rebuild {
         let waited = self.hopeful.entry(vnode).or_insert_with(Instant::now).elapsed();
         let has_timed_out = waited > self.config.patience && self.config.on_loss == OnLoss::Reset;
         let own = self.replicas.local.store.watermarks(vnode);
-        decide::memory(own.sealed, own.confirmed, others, has_timed_out)
+        next_step::memory(own.sealed, own.confirmed, others, has_timed_out)
     }
 
     /// A co-owner adopts this node's new generation before it answers, so it confirms nothing more without this node. One with

@@ -6,10 +6,10 @@
 
 use super::{
     OnGap, Regions,
+    ask_owners::Owners,
     difference::{self, Difference, Window},
     frames,
     link::Link,
-    owners::Owners,
     transfer,
 };
 use crate::{

@@ -24,6 +24,7 @@
 //! A leader sometimes stores an unchanged value again, after a fault or at its expiry. With regions it does so only if its own
 //! region made the key's last edit, because the new version could undo another region's change.
 
+mod ask_owners;
 mod compare;
 mod config;
 mod copies;
@@ -33,7 +34,6 @@ mod frames;
 mod heartbeat;
 mod link;
 mod outbox;
-mod owners;
 mod server;
 mod status;
 mod transfer;

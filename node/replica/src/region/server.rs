@@ -1,10 +1,11 @@
 //! Serves the streams of other regions. Any node does, for all owners of its region.
 
 use super::{
-    Regions, difference,
+    Regions,
+    ask_owners::Owners,
+    difference,
     frames::{self, CLOSED, FRAMES_AHEAD, UNEXPECTED, frame, refusal, text},
     link::Link,
-    owners::Owners,
     transfer,
 };
 use crate::{

@@ -4,7 +4,7 @@
 //! that. So a snapshot is good for the very next start, and as a whole or not at all. Which one is, the state file says.
 //!
 //! The snapshot has the watermarks and the clock, and the state file has its checksum. The next start reads the snapshot,
-//! and removes the checksum before it serves: see `assembly/resume.rs`.
+//! and removes the checksum before it serves: see `node/src/assembly/resume.rs`.
 //!
 //! The pages of different vnodes lie in any order. A vnode's first page has its watermarks, and chunks directly follow their page.
 //!

@@ -12,16 +12,16 @@
 //! receiver keeps the collection as the base of the next transfer. Any node that has the version may send its chunks, so a coordinator
 //! passes a reference on without fetching it.
 //!
-//! `messages` swaps collections and references, and `sources` answers the questions.
+//! `references` swaps collections and references, and `sources` answers the questions.
 //!
 //! Owners keep replaced versions for a minute, in up to an eighth of the collection's size beside `max_memory`; a sole owner
 //! without regions keeps none. During a transfer above 8 MiB, the receiver refuses edits of the key and does not lead its vnode.
 //! It keeps their patches, and applies them afterwards. If they pile up, it delays its refusals, which slows the rounds down.
 
-mod messages;
+mod references;
 mod sources;
 
-pub(super) use messages::{Asked, has_references};
+pub(super) use references::{Asked, has_references};
 pub use sources::{Nearby, Source};
 
 use crate::{Peers, Replicas};

@@ -4,16 +4,16 @@
 //!   `room_for_edits` checks for room before a round.
 //! - **What clients use:** `popularity`, `recent_hits` and `bursts` count hits, and `losses` notices harmful evictions.
 //!   `recency` hands that knowledge to a store that is being filled.
-//! - **Other owners:** `roles`, `holders` and `copies` tell which copies matter, and `refetch` brings one back. `doubts` hides
+//! - **Other owners:** `roles`, `holders` and `read_reports` tell which copies matter, and `refetch` brings one back. `doubts` hides
 //!   the values that a client may have removed elsewhere.
 
 pub(crate) mod bursts;
-pub(crate) mod copies;
 pub(crate) mod doubts;
 pub(crate) mod holders;
 pub(crate) mod losses;
 pub(crate) mod policy;
 mod popularity;
+pub(crate) mod read_reports;
 pub(crate) mod recency;
 pub(crate) mod recent_hits;
 pub(crate) mod refetch;

@@ -1,4 +1,4 @@
-//! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/eviction/copies.rs` has the rules.
+//! What the owners of a key tell each other of its reads, so that each evicts the right copies. `shard/eviction/copy_order.rs` has the rules.
 
 use crate::{
     Role, Store,

@@ -17,7 +17,7 @@ use crate::{
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_node_base::{limits, mutant};
-use shoal_node_replica::owners::{Prospect, is_near, rank};
+use shoal_node_replica::read_order::{Prospect, is_near, rank};
 use shoal_peer::message::{Doubt, Gaps, KeyPattern, Listing, TagRange};
 use shoal_proto::types::{
     Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ValueType, Vnode, WriterId,

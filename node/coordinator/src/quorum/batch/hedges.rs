@@ -17,7 +17,10 @@ use crate::{
 };
 use shoal_membership::hooks::sometimes;
 use shoal_node_base::mutant;
-use shoal_node_replica::owners::{Prospect, home, rank};
+use shoal_node_replica::{
+    full_cache::homes::home,
+    read_order::{Prospect, rank},
+};
 use shoal_peer::Link;
 use std::time::Duration;
 

@@ -12,9 +12,10 @@ use super::{Driver, Found, Name, Payload, Request, Stage, Written, writes::Writi
 use crate::{
     CoordinatorError, Elements, Expiry, RequestOptions,
     expire::{Decision, Expire},
-    floor, levels,
+    floor,
+    last_write_wins::{expires_at, needs_another_tag},
+    levels,
     quorum::{read::Mode, write::WriteOutcome},
-    tags::{expires_at, needs_another_tag},
 };
 use shoal_commands::program::Call;
 use shoal_node_base::{metrics::Operation, mutant};

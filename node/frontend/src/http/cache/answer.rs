@@ -6,7 +6,7 @@ use super::{
     condition::{etag, is_known},
     content::Content,
 };
-use crate::{STREAM_NEEDS_RESP, wrong_type};
+use crate::STREAM_NEEDS_RESP;
 use axum::{
     body::Body,
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
@@ -15,7 +15,7 @@ use axum::{
 use schemars::JsonSchema;
 use serde::Serialize;
 use shoal_commands::compare::Swapped;
-use shoal_node_coordinator::{Buffers, ExistedReply, GetReply, Outcome};
+use shoal_node_coordinator::{Buffers, ExistedReply, GetReply, Outcome, wrong_type};
 use shoal_proto::types::{Collection, Consistency, Tag, UnixMillis, Value, ValueType};
 
 const VERSION: HeaderName = HeaderName::from_static("shoal-version");

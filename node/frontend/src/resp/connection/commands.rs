@@ -4,7 +4,7 @@ use super::{
     Connection,
     fast_path::FastPath,
     input::Input,
-    order::may_defer,
+    overtaking::may_defer,
     revocation::{UnderWay, waits_for_load},
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     resp::{
         blocking::waiters::Unblocked,
         command::{self, AsyncHandler, Caller, CommandError, Context, Prepared},
-        pipeline::{Arrival, slots::Deferral},
+        pipeline::{Arrival, slot_order::Deferral},
         plan::{Plan, answer::Answer},
         released,
         session::Replies,

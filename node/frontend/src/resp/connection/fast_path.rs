@@ -6,7 +6,7 @@
 use super::{Connection, input::Input, replies::Outbox};
 use crate::{
     Command, Dispatcher, Reply,
-    order::Written,
+    earlier_writes::Written,
     resp::{
         command::{Prepared, announces},
         plan::{Plan, answer::Answer},

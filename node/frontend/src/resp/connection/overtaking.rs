@@ -3,7 +3,7 @@
 use super::written_slots::WrittenSlots;
 use crate::{
     Command,
-    order::Written,
+    earlier_writes::Written,
     resp::{
         RespFrontend, blocking, command::Prepared, pipeline::Pipeline, plan::Plan, session::Session,
         stats::order_waits::Backlog, transaction::Phase,

@@ -4,7 +4,7 @@
 //! to outrank the older value on the absent owner. Only the home of a vnode judges this, because it keeps new values longest. An owner that
 //! another one reaches is not absent.
 
-use crate::{Replicas, owners::home};
+use crate::{Replicas, full_cache::homes::home};
 use shoal_membership::ClusterView;
 use shoal_peer::message::{Doubt, TagRange};
 use shoal_proto::types::{NodeId, UnixMillis};

@@ -1,4 +1,4 @@
-//! Pure: how far this node has come in handing its values to their [heirs](crate::owners::heirs).
+//! Pure: how far this node has come in handing its values to their [heirs](crate::full_cache::homes::heirs).
 
 /// The state of the latest attempt.
 #[derive(Debug, Default)]

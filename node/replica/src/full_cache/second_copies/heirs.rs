@@ -9,8 +9,8 @@
 //!
 //! **Rejected:** rebuilding the vnode on an owner that stays. It would stop voting meanwhile, although it has lost nothing.
 
-use super::{IDLE, handover::send_pages};
-use crate::{Replicas, Trust, owners};
+use super::{IDLE, owner_changes::send_pages};
+use crate::{Replicas, Trust, full_cache::homes};
 use futures::future::join_all;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_node_base::{limits, mutant};
@@ -62,10 +62,10 @@ impl Duties {
         self.stood_in.retain(|vnode| view.is_owner(*vnode));
         let mut due = BTreeMap::<u16, Vec<Vnode>>::new();
         for vnode in view.my_vnodes().into_iter().filter(|vnode| has(*vnode)) {
-            let mut heirs = owners::heirs(view, vnode);
+            let mut heirs = homes::heirs(view, vnode);
             heirs.retain(|_| !mutant::active("change_leaves_cold_keys"));
             heirs.retain(|heir| !self.taken.contains(&(vnode, *heir, view.member(*heir).generation)));
-            match owners::home(view, vnode) {
+            match homes::home(view, vnode) {
                 home if home != view.my_index() => {
                     heirs.extend(home.filter(|home| self.stood_in.contains(&vnode) && !heirs.contains(home)));
                 }
@@ -93,7 +93,7 @@ impl Duties {
     fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
         self.taken.insert((vnode, heir, view.member(heir).generation));
         self.handed.insert(vnode);
-        if owners::home(view, vnode) == Some(heir) {
+        if homes::home(view, vnode) == Some(heir) {
             self.stood_in.remove(&vnode);
         }
     }

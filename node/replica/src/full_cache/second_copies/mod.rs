@@ -6,22 +6,22 @@
 //! another owner is to be the home          -> heirs: all values of its vnodes
 //! ```
 //!
-//! `owners.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. None of this
+//! `full_cache/homes.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. None of this
 //! begins until some member has [evicted](evictions) a value. `docs/operate/MEMORY.md` has the promises.
 
 pub(super) mod bequest;
 mod evictions;
-mod handover;
 mod heirs;
+mod owner_changes;
 pub(crate) mod popular;
 mod refetch;
 mod reports;
 mod roles;
 mod sole_hits;
 
-pub use handover::before_stop;
+pub use owner_changes::before_stop;
 
-use crate::{Replicas, owners, region::Regions};
+use crate::{Replicas, full_cache::homes, region::Regions};
 use futures::future::{join, join4};
 use shoal_membership::ClusterView;
 use shoal_node_base::{metrics::Metrics, mutant};
@@ -46,7 +46,10 @@ pub async fn run(
         roles::follow(replicas),
         evictions::announce(replicas),
         reports::send_each(replicas, regions.as_deref(), &metrics),
-        replicas.peers.cores.in_background(join(handover::follow_owners(replicas), heirs::follow(replicas))),
+        replicas
+            .peers
+            .cores
+            .in_background(join(owner_changes::follow_owners(replicas), heirs::follow(replicas))),
     );
     tokio::select! {
         biased;
@@ -57,5 +60,5 @@ pub async fn run(
 
 /// The owner that is told of the keys which are popular here.
 fn partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
-    owners::own_partner(view, vnode).filter(|_| !mutant::active("keep_hits_to_itself"))
+    homes::own_partner(view, vnode).filter(|_| !mutant::active("keep_hits_to_itself"))
 }

@@ -2,7 +2,7 @@
 //! before the next owner goes.
 
 use super::{IDLE, partner};
-use crate::{Replicas, owners};
+use crate::{Replicas, full_cache::homes};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_node_base::limits;
@@ -65,7 +65,7 @@ pub async fn before_stop(replicas: &Replicas) {
         return;
     }
     for vnode in view.my_vnodes() {
-        let heirs = owners::keepers(&view, owners::others_serving(&view, vnode));
+        let heirs = homes::keepers(&view, homes::others_serving(&view, vnode));
         heirs.for_each(|heir| due.entry(heir).or_default().push(vnode));
     }
     let each = Vec::from_iter(due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, *heir, vnodes)));
@@ -115,7 +115,7 @@ pub(super) async fn send_pages<K, F: Future<Output = Result<bool, PeerError>>>(
 /// Changes when another owner of `vnode` begins or ceases to serve it, or has lost its memory.
 fn fingerprint(view: &ClusterView, vnode: Vnode) -> u64 {
     let mut hasher = Xxh3Default::new();
-    for member in owners::others_serving(view, vnode).map(|owner| view.member(owner)) {
+    for member in homes::others_serving(view, vnode).map(|owner| view.member(owner)) {
         (member.node_id.as_str(), member.generation).hash(&mut hasher);
     }
     hasher.finish()

@@ -4,8 +4,8 @@
 use super::{refetch::Page, sole_hits::SoleHits};
 use crate::{
     LocalReplica, Replicas,
+    full_cache::homes::{home, without_cold_keys},
     local::owns,
-    owners::{home, without_cold_keys},
 };
 use parking_lot::Mutex;
 use shoal_membership::ClusterView;

@@ -2,7 +2,7 @@
 //! and about the keys that this one may have lost.
 
 use super::{IDLE, TIMEOUT, partner};
-use crate::{Replicas, owners, pacing::pause_for, region::Regions};
+use crate::{Replicas, full_cache::homes, pacing::pause_for, region::Regions};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_node_base::{limits, metrics::Metrics};
@@ -99,7 +99,7 @@ fn reports(
         }
     }
     for key in sampled {
-        owners::others_serving(view, key.0)
+        homes::others_serving(view, key.0)
             .for_each(|owner| reports.entry(owner).or_insert_with(empty).sampled.push(*key));
     }
     reports

@@ -1,7 +1,7 @@
 //! Tells the store which cold keys it keeps: its role in each vnode.
 
 use super::{IDLE, TIMEOUT};
-use crate::{Replicas, Role, owners, pacing::rest_after};
+use crate::{Replicas, Role, full_cache::homes, pacing::rest_after};
 use futures::future::{join, join_all};
 use shoal_membership::ClusterView;
 use shoal_peer::message::{LacksEvicted, PeerError};
@@ -28,7 +28,7 @@ async fn follow_views(
         };
         let unknown = unknown_members(replicas, &view);
         if let Some(me) = view.my_index().filter(|_| view.members().len() > 1 || local.store.has_regions()) {
-            local.store.share_keys(|vnode| owners::role(&view, vnode, me, &unknown).min(least));
+            local.store.share_keys(|vnode| homes::role(&view, vnode, me, &unknown).min(least));
         }
         tokio::select! {
             biased;

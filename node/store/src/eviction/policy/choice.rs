@@ -45,7 +45,7 @@ pub(crate) enum Spared {
     All,
 }
 
-/// The lists of `shard/eviction/copies.rs`. A header has no bits for further lists, so they are two that the policy leaves free.
+/// The lists of `shard/eviction/copy_order.rs`. A header has no bits for further lists, so they are two that the policy leaves free.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CopyLists {
     pub(crate) extra: usize,

@@ -1,7 +1,7 @@
 //! A shard's part in [eviction](crate::eviction). These files work on its private fields.
 
 pub(super) mod admission;
-pub(super) mod copies;
+pub(super) mod copy_order;
 mod doubts;
 pub(super) mod edited;
 mod hits;
