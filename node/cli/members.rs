@@ -140,7 +140,7 @@ impl Replicas {
     }
 }
 
-/// None if the node does not answer.
+/// How many hints `node` keeps; 0 if it does not answer.
 async fn hints_of(remote: &Remote, node: &NodeId) -> anyhow::Result<u64> {
     let status = remote.status().await?;
     if status.node_id == *node {
