@@ -113,7 +113,7 @@ impl Coordinator {
     }
 }
 
-/// Whether [`Coordinator::dump`] serves `program`.
+/// Whether `Coordinator::dump` serves `program`.
 #[inline]
 pub fn is_dump(program: &Program) -> bool {
     program.arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(dump::WITH_EXPIRY.as_bytes()))

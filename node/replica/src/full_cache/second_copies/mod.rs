@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `full_cache/homes.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. None of this
-//! begins until some member has [evicted](evictions) a value. `docs/operate/MEMORY.md` has the promises.
+//! begins until some member has evicted a value (`evictions`). `docs/operate/MEMORY.md` has the promises.
 
 pub(super) mod bequest;
 mod evictions;
