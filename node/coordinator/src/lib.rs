@@ -272,7 +272,7 @@ impl Coordinator {
         view.owners(vnode).contains(&me).then(|| self.replicas.local.hash(&view, key))
     }
 
-    /// Has this node's store tell `listener` of its changes.
+    /// Registers `listener` for the changes of this node's store.
     #[doc(hidden)]
     pub fn listen(&self, listener: Arc<dyn Listener>) {
         self.replicas.local.store.listen(listener);
