@@ -6,12 +6,15 @@
 //! A winner may also have begun later, and have overtaken a slow write. Owners answer alike in both cases, and only time tells them
 //! apart: such a winner has a tag from the time in which the slow write was under way.
 //!
+//! A small lead may be either. A value that no owner has stored may pass such a winner, because no client can tell. If an owner has stored
+//! it, the winner may come from a client that has read it there, and the value must not return.
+//!
 //! **Rejected:** a repeat with a tag of the present. A slow write would pass all that began during its round trip. Failing a slow write
 //! that was overtaken. Every stall would then fail writes of popular keys.
 //!
 //! **Cost:** a write that loses a close race on most owners takes a second round trip.
 
-use shoal_proto::types::{Tag, UnixMillis, Version, WriterId};
+use shoal_proto::types::{Tag, UnixMicros, UnixMillis, Version, WriterId};
 use std::time::Duration;
 
 /// Any two clocks may disagree by so much, whatever was measured.
@@ -35,7 +38,7 @@ impl Superseded {
         self.took <= self.skew() || self.lead(winner) <= self.skew() || self.is_from_future(winner)
     }
 
-    /// The same for a caller that knows what the `winner` is, and whether this write `deletes`.
+    /// Whether a repeat may pass `winner`, for a caller that knows more than its tag, and whether this write `deletes`.
     ///
     /// The first attempt may have freed a lock, and others may have taken and freed it since. A repeat would free it under its next holder.
     /// So it passes an edit only if the clocks disagree, and a deletion passes no tombstone.
@@ -62,6 +65,12 @@ impl Superseded {
         let ticks = winner.ticks().saturating_sub(self.tag.ticks());
         Duration::from_micros(ticks.saturating_mul(1_000) / Tag::first_tick(UnixMillis(1)))
     }
+}
+
+/// Whether `winner` got its tag after a write `began` at its coordinator, unless the clocks disagree by more than a round trip.
+#[must_use]
+pub fn has_overtaken(winner: Tag, began: UnixMicros, now: UnixMicros) -> bool {
+    (began.tick()..=now.tick()).contains(&winner.ticks())
 }
 
 /// The tag of a repeat. `spread` must differ between the repeats of a writer, because several may meet one `winner`.
@@ -93,6 +102,13 @@ mod tests {
         assert_eq!(follows(1, 0), [true; 6]);
         assert_eq!(follows(100, 0), [true, false, false, false, true, true]);
         assert_eq!(follows(100, 50), [true, true, true, false, false, true]);
+    }
+
+    #[test]
+    fn a_winner_from_before_a_write_or_from_the_future_has_not_overtaken_it() {
+        let [began, now] = [1_002, 1_004].map(|ms| UnixMicros::from(UnixMillis(ms)));
+        let overtakes = [1, 2, 4, 5].map(|ms| has_overtaken(at_ms(ms), began, now));
+        assert_eq!(overtakes, [false, true, true, false]);
     }
 
     #[test]

@@ -20,6 +20,8 @@ enum Sentence {
     JustAbove,
     /// not if it is slow and that tag is from its own time,
     UnlessOvertaken,
+    /// nor if that tag is from its own time and an owner may have stored it,
+    UnlessReadable,
     /// and not if most owners have stored it first.
     UnlessRace,
 }
@@ -43,11 +45,23 @@ struct Write {
     messages: [Message; OWNERS],
     /// The largest winner that may be earlier.
     winner: Option<Tag>,
+    /// The winner's tag was from the time in which it was under way.
+    is_overtaken: bool,
+    /// It began later than the other write, which an owner had stored by then. So its client may have read that.
+    follows_read: bool,
     /// The largest tag that was acknowledged before it began.
     earlier: Tag,
     /// It has its second tag, and whether most owners had stored the first.
     repeat: Option<bool>,
     is_over: bool,
+}
+
+impl Write {
+    /// Whether an owner has stored its first attempt.
+    fn is_readable(&self) -> bool {
+        self.repeat.is_none()
+            && self.messages.iter().any(|it| matches!(it, Message::Answered(None) | Message::Stored))
+    }
 }
 
 #[derive(Clone, Copy, Default, Hash)]
@@ -85,7 +99,10 @@ impl World {
         let count = |message| write.messages.iter().filter(|it| **it == message).count();
         let is_race = count(Message::Stored) >= 2;
         (count(Message::Stored) + count(Message::Lost) >= 2).then_some(())?;
-        let repeats = self.rule.has(Sentence::Repeat) && !(is_race && self.rule.has(Sentence::UnlessRace));
+        let may_be_read = write.is_overtaken && count(Message::Lost) < OWNERS;
+        let repeats = self.rule.has(Sentence::Repeat)
+            && !(is_race && self.rule.has(Sentence::UnlessRace))
+            && !(may_be_read && self.rule.has(Sentence::UnlessReadable));
         match write.winner.filter(|_| repeats && write.repeat.is_none()) {
             Some((time, rank)) => {
                 let present = (state.now + self.ahead[number], 30);
@@ -133,6 +150,9 @@ impl Model for World {
                     tag: (state.now + self.ahead[number], 10 * (2 - number as u8)),
                     messages: Default::default(),
                     winner: None,
+                    is_overtaken: false,
+                    follows_read: state.writes[1 - number]
+                        .is_some_and(|it| it.began < state.now && it.is_readable()),
                     earlier: state.acknowledged,
                     repeat: None,
                     is_over: false,
@@ -154,6 +174,9 @@ impl Model for World {
                 };
                 let winner =
                     winner.filter(|it| !(looks_later(it) && self.rule.has(Sentence::UnlessOvertaken)));
+                if let Some((time, _)) = winner.filter(|_| winner > write.winner) {
+                    write.is_overtaken = (1..=took).contains(&(time - write.tag.0));
+                }
                 write.winner = write.winner.max(winner).filter(|_| write.repeat.is_none());
                 next.writes[number] = Some(write);
             }
@@ -166,7 +189,13 @@ impl Model for World {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        hash(state)
+        // Owners differ only in what they hold and hear.
+        let mut owners: [_; OWNERS] = std::array::from_fn(|owner| {
+            hash(&(state.held[owner], state.writes.map(|write| write.map(|it| it.messages[owner]))))
+        });
+        owners.sort_unstable();
+        let writes = state.writes.map(|write| write.map(|it| Write { messages: Default::default(), ..it }));
+        hash(&(owners, state.now, state.acknowledged, writes))
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
@@ -174,7 +203,13 @@ impl Model for World {
         (0..2).find_map(|number| {
             let write = state.writes[number]?;
             // No rule can tell a clock that is far ahead from a later write, if the write takes longer than that.
-            let is_clear = self.skew() <= ORDINARY || state.now - write.began <= ORDINARY;
+            let took = state.now - write.began;
+            let is_clear = match write.is_overtaken {
+                // A small lead is told from a later write only by the answers of all owners.
+                true if write.messages != [Message::Lost; OWNERS] => self.skew() == 0,
+                _ => self.skew() <= ORDINARY || took <= ORDINARY,
+            };
+            let may_have_read = |other: Write| other.follows_read && other.tag < write.tag;
             let passes =
                 |other: Write| other.began > write.began + ORDINARY + self.skew() && other.tag < write.tag;
             match write.repeat {
@@ -184,6 +219,9 @@ impl Model for World {
                 Some(true) => Some("a write is repeated after a proven race"),
                 Some(false) if self.skew() <= ORDINARY && state.writes[1 - number].is_some_and(passes) => {
                     Some("a repeat has passed a later write")
+                }
+                Some(false) if self.skew() == 0 && state.writes[1 - number].is_some_and(may_have_read) => {
+                    Some("a value has returned after a client could read and replace it")
                 }
                 _ => None,
             }
@@ -204,9 +242,13 @@ fn a_later_write_wins_and_a_slow_one_passes_no_later_one() {
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
     use Sentence::*;
-    for (sentence, ahead) in
-        [(Repeat, [1, 0]), (JustAbove, [0, 0]), (UnlessOvertaken, [0, 0]), (UnlessRace, [0, 0])]
-    {
+    for (sentence, ahead) in [
+        (Repeat, [1, 0]),
+        (JustAbove, [0, 0]),
+        (UnlessOvertaken, [0, 0]),
+        (UnlessReadable, [0, 0]),
+        (UnlessRace, [0, 0]),
+    ] {
         let world = |left_out| World { rule: Without(left_out), ahead, old: u8::from(sentence == JustAbove) };
         assert_needed(sentence, "write order", &world(Some(sentence)), &world(None));
     }

@@ -32,6 +32,15 @@ pub(super) enum Order {
     AfterAny,
 }
 
+/// A write with a larger tag that a repeat may pass, because it may be an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Winner {
+    pub(super) tag: Tag,
+    pub(super) order: Order,
+    /// By the clocks it began later, so its client may have read this value.
+    pub(super) has_overtaken: bool,
+}
+
 /// What the driver has to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
@@ -86,8 +95,8 @@ pub(super) struct Write {
     is_concluded: bool,
     /// The owners that hold a write with a larger tag instead.
     outranked: Places,
-    /// The largest of those tags that may belong to an earlier write.
-    winner: Option<(Tag, Order)>,
+    /// The largest of those writes that may be an earlier one.
+    winner: Option<Winner>,
 }
 
 impl WriteOutcome {
@@ -183,7 +192,7 @@ impl Write {
             if lingers(self.unheard & self.leader != 0) {
                 return Step::Linger(self.leader);
             }
-            let is_open = (self.seeks_value && !self.outcome.was_live) || self.may_prove_race();
+            let is_open = (self.seeks_value && !self.outcome.was_live) || self.is_repeat_open();
             return if lingers(is_open) { Step::Linger(self.unheard) } else { Step::Stored };
         }
         if self.quorums.are_met(!self.failed) {
@@ -230,32 +239,45 @@ impl Write {
     }
 
     /// Notes that the owner at `place` holds a write with a larger tag. That may be an `earlier` one.
-    pub(super) fn meet(&mut self, place: usize, earlier: Option<Tag>, order: Order) {
+    pub(super) fn meet(&mut self, place: usize, earlier: Option<Winner>) {
         self.outranked |= 1 << place;
-        self.winner = self.winner.map(|(tag, _)| tag).max(earlier).map(|tag| (tag, order));
+        self.winner = self.winner.into_iter().chain(earlier).max_by_key(|winner| winner.tag);
     }
 
-    /// The tag that a repeat has to pass, unless the answers prove that no quorum had that write before this one began.
+    /// The tag that a repeat has to pass, if it needs one.
     #[inline]
     pub(super) fn earlier_winner(&self) -> Option<Tag> {
-        let (tag, order) = self.winner?;
-        (order == Order::AfterAny || !self.quorums.meet_every_majority(self.stored & !self.outranked))
-            .then_some(tag)
+        let winner = self.winner?;
+        (!self.is_race(winner, self.stored) && !self.is_overtaken()).then_some(winner.tag)
     }
 
-    /// Whether the owners that have not answered can still spare it a repeat.
+    /// Whether no quorum had the `winner` before this write began, if it is stored on these owners.
+    fn is_race(&self, winner: Winner, stored: Places) -> bool {
+        winner.order == Order::AfterQuorums && self.quorums.meet_every_majority(stored & !self.outranked)
+    }
+
+    /// Whether a client may have read this value before it wrote the winner. A repeat would bring the value back.
+    pub(super) fn is_overtaken(&self) -> bool {
+        self.winner.is_some_and(|it| it.has_overtaken) && (self.was_readable() || self.unheard != 0)
+    }
+
+    fn was_readable(&self) -> bool {
+        self.stored & !self.outranked != 0 || self.is_repeat
+    }
+
+    /// Whether it depends on the owners that have not answered if it is repeated.
     #[inline]
-    fn may_prove_race(&self) -> bool {
-        matches!(self.winner, Some((_, Order::AfterQuorums)))
-            && self.earlier_winner().is_some()
-            && self.quorums.meet_every_majority((self.stored | self.unheard) & !self.outranked)
+    fn is_repeat_open(&self) -> bool {
+        self.winner.is_some_and(|winner| match winner.has_overtaken {
+            true => !self.was_readable(),
+            false => !self.is_race(winner, self.stored) && self.is_race(winner, self.stored | self.unheard),
+        })
     }
 
     /// What became of it. It is not superseded if it has won a race on as many owners as its level needs.
     #[inline]
     pub(super) fn verdict(&self) -> WriteOutcome {
-        let has_won = self.winner.is_some()
-            && self.earlier_winner().is_none()
+        let has_won = self.winner.is_some_and(|winner| self.is_race(winner, self.stored))
             && self.quorums.are_met(self.stored & !self.outranked);
         WriteOutcome { superseded_by: self.outcome.superseded_by.filter(|_| !has_won), ..self.outcome }
     }
@@ -383,7 +405,7 @@ mod tests {
             let mut write = quorum();
             let steps = [true, false, is_on_quorum].into_iter().enumerate().map(|(place, has_winner)| {
                 if has_winner {
-                    write.meet(place, Some(Tag::FIRST), order);
+                    write.meet(place, Some(Winner { tag: Tag::FIRST, order, has_overtaken: false }));
                 }
                 write.hear(place, STORED, true);
                 write.next()
@@ -396,9 +418,26 @@ mod tests {
     }
 
     #[test]
+    fn an_overtaken_value_is_repeated_only_if_no_owner_has_stored_it() {
+        let winner = Winner { tag: Tag::FIRST, order: Order::AfterQuorums, has_overtaken: true };
+        let end = |has_winner: &[bool]| {
+            let mut write = quorum();
+            for (place, has_winner) in has_winner.iter().enumerate() {
+                has_winner.then(|| write.meet(place, Some(winner)));
+                write.hear(place, STORED, true);
+            }
+            (write.next(), write.earlier_winner().is_some())
+        };
+        assert_eq!(end(&[false, true]), (Step::Stored, false));
+        assert_eq!(end(&[true, true]), (Step::Linger(0b100), false));
+        assert_eq!(end(&[true, true, false]), (Step::Stored, false));
+        assert_eq!(end(&[true, true, true]), (Step::Stored, true));
+    }
+
+    #[test]
     fn a_write_that_loses_to_a_later_one_neither_waits_nor_is_repeated() {
         let mut write = quorum();
-        write.meet(0, None, Order::AfterQuorums);
+        write.meet(0, None);
         assert_eq!(
             (steps(write.clone(), [STORED; 2])[1].clone(), write.earlier_winner()),
             (Step::Stored, None)

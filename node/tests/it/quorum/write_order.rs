@@ -8,7 +8,7 @@ use crate::{
     },
 };
 use shoal_client::{CallOptions, Client, Consistency, Key, Tag, Value};
-use shoal_proto::types::WriterId;
+use shoal_proto::types::{Cause, Entry, WriterId};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -86,8 +86,8 @@ async fn the_rust_client_repeats_its_values_and_deletions() {
     assert_eq!(after_write_from_the_future(&cluster, delete).await, "nil");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_write_does_not_pass_one_that_began_later() {
+/// A value with the word [`SLOW`] reaches the other owners only seconds after the first node.
+async fn with_stalls() -> TestCluster {
     let stall = |_, bytes: &[u8]| match bytes.windows(SLOW.len()).any(|it| it == SLOW.as_bytes()) {
         true => Fate::Delayed(Duration::from_secs(2)),
         false => Fate::Passed,
@@ -103,6 +103,12 @@ async fn a_slow_write_does_not_pass_one_that_began_later() {
         cluster.start_node(node).await;
     }
     cluster.wait_known().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_write_does_not_pass_one_that_began_later() {
+    let cluster = with_stalls().await;
     let (mut first, mut second) = (cluster.connect(0).await, cluster.connect(1).await);
     let slow = async { check(&mut first, &format!("CL QUORUM SET k {SLOW}"), "OK").await };
     let later = async {
@@ -113,6 +119,26 @@ async fn a_slow_write_does_not_pass_one_that_began_later() {
     };
     tokio::join!(slow, later);
     check(&mut second, "CL ALL GET k", "new").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_that_was_read_and_deleted_during_its_write_stays_deleted() {
+    let cluster = with_stalls().await;
+    let (mut writer, key) = (cluster.connect(0).await, Key::new("k").unwrap());
+    let slow = async { check(&mut writer, &format!("CL QUORUM SET k {SLOW}"), "OK").await };
+    let later = async {
+        eventually("the value can be read", async || !cluster.held(0).is_empty()).await;
+        let local = cluster.node(0).local();
+        let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
+        let read = local.store.peek(vnode, &key, local.now()).unwrap().rank().tag;
+        // A quick client would delete it 0.1 ms later.
+        let deletion = Entry::tombstone(Tag::from_ticks(read.ticks() + 100, WriterId::client(7)).unwrap());
+        for local in (0..3).map(|node| cluster.node(node).local()) {
+            local.store.put(vnode, &key, deletion.clone(), Cause::User, local.now());
+        }
+    };
+    tokio::join!(slow, later);
+    check(&mut cluster.connect(1).await, "CL ALL GET k", "nil").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -436,7 +436,7 @@ impl Driver<'_, '_> {
     pub(super) fn after_write(&mut self, mut writing: Box<Writing>, result: Result<(), CoordinatorError>) {
         let (coordinator, level) = (self.batch.coordinator, self.write_level());
         coordinator.hot.invalidate(&writing.key);
-        let (result, options) = (result.map(|()| writing.attempt.verdict()), &self.request.options);
+        let (result, options) = (result.map(|()| self.verdict(&writing)), &self.request.options);
         let history = &mut self.request.history;
         match (&self.request.job, &result) {
             (Job::Set(..) | Job::Delete, Err(_)) if needs_another_tag(&result, level, options) => {

@@ -4,7 +4,10 @@
 //! LINEARIZABLE the tag lies above all earlier ones anyway. So does a change of expiry, which builds on what a quorum holds.
 
 use super::{Driver, Job, writes::Writing};
-use crate::{RequestOptions, quorum::write::Order};
+use crate::{
+    RequestOptions,
+    quorum::write::{Order, Winner, WriteOutcome},
+};
 use shoal_membership::{
     hooks::sometimes,
     write_order::{self, Superseded},
@@ -23,13 +26,24 @@ impl Driver<'_, '_> {
         // With the same tag, the winner is an edit or an expiry of this very write.
         let Some(order) = self.order(writing).filter(|_| winner.tag > tag) else { return };
         let local = &self.batch.coordinator.replicas.local;
-        let took = Duration::from_micros(local.now_micros().0.saturating_sub(writing.tagged_at.0));
+        let (now, deletes) = (local.now_micros(), writing.change.rank().dead);
+        let took = Duration::from_micros(now.0.saturating_sub(writing.tagged_at.0));
         let write = Superseded { tag, took, uncertainty: local.time.uncertainty() };
         // The tags of one member ascend. Gateways may share an id.
         let is_own = winner.tag.writer() == tag.writer() && !tag.writer().is_client();
-        let may_follow = self.request.options.clients_tag().is_some()
-            || (!is_own && write.may_pass(winner, writing.change.rank().dead));
-        writing.attempt.meet(place, may_follow.then_some(winner.tag), order);
+        let may_follow =
+            self.request.options.clients_tag().is_some() || (!is_own && write.may_pass(winner, deletes));
+        // A deletion that takes effect twice costs only a miss.
+        let has_overtaken = !deletes && write_order::has_overtaken(winner.tag, writing.tagged_at, now);
+        writing.attempt.meet(place, may_follow.then_some(Winner { tag: winner.tag, order, has_overtaken }));
+    }
+
+    /// What became of a write. The Rust client would repeat one that counts as superseded, so it is not told of a winner that is later.
+    #[inline]
+    pub(super) fn verdict(&self, writing: &Writing) -> WriteOutcome {
+        let outcome = writing.attempt.verdict();
+        let is_told = |_: &_| self.request.options.clients_tag().is_none() || !writing.attempt.is_overtaken();
+        WriteOutcome { superseded_by: outcome.superseded_by.filter(is_told), ..outcome }
     }
 
     /// Which earlier writes it has to replace, if any.
