@@ -111,6 +111,8 @@ pub use digest::Digest;
 #[doc(hidden)]
 pub use eviction::holders::Holders;
 #[doc(hidden)]
+pub use eviction::owed_checks::CHECKS_PER_FIND;
+#[doc(hidden)]
 pub use eviction::spared::Footprint;
 pub use eviction::{
     doubts::InDoubt,

@@ -1,7 +1,7 @@
 //! A value that is evicted before all owners have confirmed it leaves an eviction record: the hash of its key, and its
 //! version. The record stands for the value when owners compare, and keeps older versions out.
 
-use crate::shard::*;
+use crate::{Role, shard::*};
 use shoal_membership::hooks::sometimes;
 
 impl Shard {
@@ -202,6 +202,9 @@ impl Shard {
         sometimes("value evicted");
         self.agreement.note_gap();
         let value = self.entries.fields(at);
+        if value.is_quorum && self.agreement.roles.of(value.vnode) == Role::Home {
+            self.agreement.owed_checks.note_eviction(self.values().count);
+        }
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);
         if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
