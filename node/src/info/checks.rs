@@ -54,8 +54,14 @@ fn has_quorum(owners: &[u16], answers: impl Fn(&u16) -> bool) -> bool {
     owners.iter().filter(|owner| answers(owner)).count() >= Consistency::Quorum.required(owners.len())
 }
 
+/// The risk to what this node has yet to do for other owners.
+pub(super) fn risk_of_pending_work(local: &LocalReplica) -> Option<StopRisk> {
+    let of_second_copies = || local.owes_second_copies().then_some(StopRisk::Changing);
+    risk_of_edits(local).or_else(|| risk_of_doubts(local)).or_else(of_second_copies)
+}
+
 /// The risk to acknowledged edits that no other owner has stored, although they have had the time.
-pub(super) fn risk_of_edits(local: &LocalReplica) -> Option<StopRisk> {
+fn risk_of_edits(local: &LocalReplica) -> Option<StopRisk> {
     let acceptor = local.acceptor();
     let tails = acceptor.vnodes_with_tails().into_iter().filter_map(|vnode| acceptor.tail(vnode));
     let vnodes =
@@ -64,7 +70,7 @@ pub(super) fn risk_of_edits(local: &LocalReplica) -> Option<StopRisk> {
 }
 
 /// The risk to the keys of an owner that has returned. It evicts its values in doubt for which no other owner vouches.
-pub(super) fn risk_of_doubts(local: &LocalReplica) -> Option<StopRisk> {
+fn risk_of_doubts(local: &LocalReplica) -> Option<StopRisk> {
     let view = local.cluster.view();
     let has_returned = |owner: &NodeId| {
         owner != view.me() && view.members().iter().any(|member| member.live && member.node_id == *owner)

@@ -503,8 +503,7 @@ impl ClusterInfo for NodeFacts {
     fn stop_risk(&self) -> Option<StopRisk> {
         let view = self.parts.cluster.view();
         stop_risk(&view, |member| member.node_id == *view.me())
-            .or_else(|| checks::risk_of_edits(&self.parts.local))
-            .or_else(|| checks::risk_of_doubts(&self.parts.local))
+            .or_else(|| checks::risk_of_pending_work(&self.parts.local))
     }
 
     fn zone_stop_risk(&self) -> Option<StopRisk> {
@@ -512,8 +511,7 @@ impl ClusterInfo for NodeFacts {
         // A member whose zone has changed keeps the old one in the record until it joins again.
         let gossiped = |member: &Member| view.nodes().get(&member.node_id).map(|node| &node.zone);
         stop_risk(&view, |member| *gossiped(member).unwrap_or(&member.zone) == zone)
-            .or_else(|| checks::risk_of_edits(&self.parts.local))
-            .or_else(|| checks::risk_of_doubts(&self.parts.local))
+            .or_else(|| checks::risk_of_pending_work(&self.parts.local))
     }
 
     fn resident_bytes(&self) -> Option<u64> {

@@ -2,7 +2,7 @@
 //!
 //! A key's *home* is its first owner that is alive and ready. That one keeps it however cold it is. The *partner* of an owner keeps
 //! the keys that are popular on that owner. The home's partner also keeps those that were last changed through a quorum. In a change of
-//! members, the *heirs* of an owner are to keep what it may hold alone.
+//! members, the *heir* of an owner is to keep what it may hold alone.
 
 use crate::read_order::is_near;
 use shoal_membership::ClusterView;
@@ -46,21 +46,28 @@ pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16, unknown: &[u16
     roles.map(|(_, role)| role).min().unwrap_or(Role::Other)
 }
 
-/// The heirs of this node, an owner of `vnode`, while the old owners are read.
+/// The home and its partner after the change of members, while the old owners are read.
+fn next_keepers(view: &ClusterView, vnode: Vnode) -> Option<(&[u16], Owners)> {
+    let record = view.record().filter(|record| record.phase() == Phase::WriteBothReadOld)?;
+    let row = record.handover()?.table.row(vnode);
+    Some((row, keepers(view, row.iter().copied().filter(|it| will_serve(view, vnode, *it))).collect()))
+}
+
+/// The heir of this node, an owner of `vnode`, while the old owners are read.
 ///
-/// Any owner may be alone with a value, so a new home inherits from all, and one that stays the home from those that go. A new partner
-/// inherits only from the old one: most values of the others would be extra copies there.
-pub(crate) fn heirs(view: &ClusterView, vnode: Vnode) -> Owners {
-    let record = view.record().filter(|record| record.phase() == Phase::WriteBothReadOld);
-    let (Some(handover), Some(me)) = (record.and_then(|it| it.handover()), view.my_index()) else {
-        return Owners::new();
-    };
-    let row = handover.table.row(vnode);
-    let old = Owners::from_iter(keepers(view, serving(view, vnode)));
-    let mut new = keepers(view, row.iter().copied().filter(|it| will_serve(view, vnode, *it)));
-    let home = new.next().filter(|home| old.first() != Some(home) || !row.contains(&me));
-    let partner = new.next().filter(|partner| old.get(1) == Some(&me) && !old.contains(partner));
-    home.into_iter().chain(partner).filter(|heir| *heir != me).collect()
+/// Any owner may be alone with a value, so a new home inherits from all, and one that stays the home from those that go.
+pub(crate) fn heir(view: &ClusterView, vnode: Vnode) -> Option<u16> {
+    let ((row, next), me) = (next_keepers(view, vnode)?, view.my_index()?);
+    next.first()
+        .copied()
+        .filter(|next| *next != me && (home(view, vnode) != Some(*next) || !row.contains(&me)))
+}
+
+/// The partner that a change of members is going to give this node as the home of `vnode`, unless that keeps its values already.
+pub(crate) fn new_partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
+    let [home, partner] = next_keepers(view, vnode)?.1[..] else { return None };
+    let is_new = || keepers(view, serving(view, vnode)).all(|old| old != partner);
+    (Some(home) == view.my_index() && is_new()).then_some(partner)
 }
 
 /// The partner of this node.
@@ -114,18 +121,31 @@ mod tests {
     }
 
     #[test]
-    fn the_new_home_inherits_from_all_the_old_one_from_those_that_go_and_a_partner_from_the_one_before() {
+    fn the_new_home_inherits_from_all_and_the_old_one_from_those_that_go() {
         for (old, new, expected) in [
-            (&[0, 1, 2][..], &[0, 1, 2][..], &[][..]),
-            (&[0, 1, 2], &[2, 0, 1], &[2]),
-            (&[1, 2, 0], &[3, 0, 2], &[3]),
-            (&[1, 2, 0], &[1, 3, 0], &[]),
-            (&[1, 2, 0], &[1, 2], &[1]),
-            (&[1, 0, 2], &[1, 2], &[1, 2]),
-            (&[1, 0, 2], &[0, 1, 2], &[]),
-            (&[1, 0, 2], &[1, 3, 0], &[3]),
+            (&[0, 1, 2][..], &[0, 1, 2][..], None),
+            (&[0, 1, 2], &[2, 0, 1], Some(2)),
+            (&[1, 2, 0], &[3, 0, 2], Some(3)),
+            (&[1, 2, 0], &[1, 3, 0], None),
+            (&[1, 2, 0], &[1, 2], Some(1)),
+            (&[1, 0, 2], &[1, 2], Some(1)),
+            (&[1, 0, 2], &[0, 1, 2], None),
+            (&[1, 0, 2], &[1, 3, 0], None),
         ] {
-            assert_eq!(heirs(&changing(old, new).view(), Vnode(0))[..], *expected, "{old:?} to {new:?}");
+            assert_eq!(heir(&changing(old, new).view(), Vnode(0)), expected, "{old:?} to {new:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_next_home_serves_a_partner_that_has_kept_no_values_so_far() {
+        for (old, new, expected) in [
+            (&[0, 1, 2][..], &[0, 1, 3][..], None),
+            (&[0, 1, 2], &[0, 2, 3], Some(2)),
+            (&[1, 2, 3], &[0, 3, 1], Some(3)),
+            (&[1, 2, 3], &[0, 1, 3], None),
+            (&[1, 0, 2], &[1, 2, 0], None),
+        ] {
+            assert_eq!(new_partner(&changing(old, new).view(), Vnode(0)), expected, "{old:?} to {new:?}");
         }
     }
 
@@ -149,7 +169,7 @@ mod tests {
     fn the_stand_in_for_a_dead_home_hands_over_to_the_next_one() {
         let cluster = changing(&[1, 0, 2], &[1, 2, 3]);
         cluster.observe_reachable(&node_id(1), false);
-        assert_eq!(heirs(&cluster.view(), Vnode(0))[..], [2]);
+        assert_eq!(heir(&cluster.view(), Vnode(0)), Some(2));
     }
 
     #[test]

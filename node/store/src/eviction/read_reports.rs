@@ -115,4 +115,10 @@ impl Store {
     pub fn holds(&self, vnode: Vnode, hash: u64) -> bool {
         self.lock_shard(hash).holds(vnode, hash)
     }
+
+    /// Whether the key with this hash has a value that was last changed through a quorum.
+    #[must_use]
+    pub fn holds_value_of_quorum(&self, vnode: Vnode, hash: u64) -> bool {
+        self.shards.look(self.shard_number(hash)).holds_value_of_quorum(vnode, hash)
+    }
 }

@@ -93,6 +93,25 @@ async fn a_join_keeps_all_keys() {
     keeps_all_keys(&start(3, 1).await, 3, "join").await;
 }
 
+/// An old member has room for further values only once it has given up its vnodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_partners_get_the_values_of_quorums_from_their_homes_before_those_are_safe_to_stop() {
+    let cluster = start(3, 1).await;
+    let keys = leave_one_copy(&cluster, |_| 0).await;
+    let before = Vec::from_iter(keys.iter().map(|(key, ..)| owners(&cluster, key).1));
+    let said = run(&["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()], b"").await;
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+    let is_safe = async || (0..4).all(|node| cluster.info(node).stop_risk().is_none());
+    eventually("all are safe to stop", is_safe).await;
+    let mut of_old_members = 0;
+    for ((key, ..), before) in keys.iter().zip(before) {
+        let partner = owners(&cluster, key).1[1];
+        assert!(before[..2].contains(&partner) || holds(&cluster, partner, key), "{key:?} has one copy");
+        of_old_members += usize::from(partner == before[2]);
+    }
+    assert!(of_old_members > 0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leave_keeps_all_keys() {
     keeps_all_keys(&start(4, 0).await, 3, "leave").await;

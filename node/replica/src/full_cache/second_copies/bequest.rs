@@ -1,4 +1,4 @@
-//! Pure: how far this node has come in handing its values to their [heirs](crate::full_cache::homes::heirs).
+//! Pure: how far this node has come in handing its values to their [heirs](crate::full_cache::homes::heir).
 
 /// The state of the latest attempt.
 #[derive(Debug, Default)]
@@ -8,11 +8,13 @@ pub(crate) struct Bequest {
     /// The vnodes that heirs had taken before the attempt, and its pages since.
     progress: (u64, u64),
     is_done: bool,
+    /// A new partner still lacks the values of quorums.
+    pub(crate) owes_partner: bool,
 }
 
 impl Bequest {
-    pub(crate) fn begin(&mut self, change: u64, vnodes: usize, is_done: bool) {
-        *self = Self { change, progress: (vnodes as u64, 0), is_done };
+    pub(crate) fn begin(&mut self, change: u64, vnodes: usize, is_done: bool, owes_partner: bool) {
+        *self = Self { change, progress: (vnodes as u64, 0), is_done, owes_partner };
     }
 
     pub(crate) fn count_page(&mut self) {

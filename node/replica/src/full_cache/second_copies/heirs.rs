@@ -1,7 +1,9 @@
 //! Hands over the values that this node may hold alone, when another owner is to keep them: its *heir*.
 //!
-//! - In a change of members, the old owners hand over to the new home and its partner. `ring/handover.rs` waits for that before anyone
-//!   reads from those. A new owner has rebuilt the vnode by then, but only from a quorum, and one that stays has copied nothing.
+//! - In a change of members, the old owners hand over to the new home. `ring/handover.rs` waits for that before anyone
+//!   reads from there. A new owner has rebuilt the vnode by then, but only from a quorum, and one that stays has copied nothing.
+//! - After the change, the home hands the values of quorums to a new partner. Before, that has no room: it still keeps the vnodes that it
+//!   gives up. The home is not safe to stop meanwhile.
 //! - An owner that has stood in for the home hands over the values of that time, once the home serves again.
 //!
 //! This node names its keys, and the heir [refetches](crate) those that it lacks. So an heir that has evicted nothing costs
@@ -19,7 +21,7 @@ use shoal_peer::{
     batch::fence,
     message::{HandOverValues, HashedKey},
 };
-use shoal_proto::types::{UnixMillis, Vnode};
+use shoal_proto::types::{NodeId, Phase, UnixMillis, Vnode};
 use shoal_store::Store;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,7 +49,9 @@ struct Duties {
     taken: BTreeSet<(Vnode, u16, u64)>,
     /// The vnodes in which this node has stood in for the home, and that it has not handed back, with the time when it began.
     stood_in: BTreeMap<Vnode, UnixMillis>,
-    /// Those that an heir has taken, until their values are demoted.
+    /// The vnodes in which a change of members gives this node a new partner, until that has taken them.
+    partners: BTreeMap<Vnode, NodeId>,
+    /// Those in which this node may have lost a role, until their values are demoted.
     handed: BTreeSet<Vnode>,
     /// Since when each heir has been out of reach.
     unreached: BTreeMap<u16, Instant>,
@@ -66,11 +70,12 @@ impl Duties {
             self.taken.clear();
         }
         self.stood_in.retain(|vnode, _| view.is_owner(*vnode));
+        self.follow_change(view);
         let mut due = BTreeMap::<u16, Vec<Vnode>>::new();
         for vnode in view.my_vnodes().into_iter().filter(|vnode| has(*vnode)) {
-            let mut heirs = homes::heirs(view, vnode);
-            heirs.retain(|_| !mutant::active("change_leaves_cold_keys"));
-            heirs.retain(|heir| !self.taken.contains(&(vnode, *heir, view.member(*heir).generation)));
+            let heir = homes::heir(view, vnode).filter(|_| !mutant::active("change_leaves_cold_keys"));
+            let is_open = |heir: &u16| !self.taken.contains(&(vnode, *heir, view.member(*heir).generation));
+            let mut heirs = Vec::from_iter(heir.filter(is_open).or_else(|| self.partner(view, vnode)));
             match homes::home(view, vnode) {
                 home if home != view.my_index() => {
                     heirs.extend(
@@ -87,8 +92,38 @@ impl Duties {
         due
     }
 
-    /// Whether an heir gets the value with this hash. A change of members takes all.
-    fn covers(&self, store: &Store, (vnode, hash): HashedKey) -> bool {
+    /// Notes what is left to do after the present change of members, and forgets what no longer is.
+    fn follow_change(&mut self, view: &ClusterView) {
+        let me = view.me();
+        self.partners.retain(|vnode, partner| {
+            let holders = view.holders(*vnode);
+            [me, partner].iter().all(|node| holders.iter().any(|it| view.member(*it).node_id == **node))
+        });
+        let Some(handover) = view.record().and_then(|record| record.handover()) else { return };
+        for vnode in view.held_vnodes().into_iter().filter(|it| handover.table.row(*it) != view.owners(*it)) {
+            let partner = homes::new_partner(view, vnode).map(|it| view.member(it).node_id.clone());
+            self.partners.extend(partner.map(|partner| (vnode, partner)));
+            self.handed.insert(vnode);
+        }
+    }
+
+    /// The new partner in `vnode` that is to take its values now.
+    fn partner(&self, view: &ClusterView, vnode: Vnode) -> Option<u16> {
+        let owed = self.partners.get(&vnode).filter(|_| homes::home(view, vnode) == view.my_index())?;
+        let has_room = view.record().is_some_and(|record| record.phase() != Phase::WriteBothReadNew);
+        homes::own_partner(view, vnode).filter(|it| has_room && view.member(*it).node_id == *owed)
+    }
+
+    /// Whether a new partner waits for values, or will once the change has ended.
+    fn owes_partner(&self, view: &ClusterView) -> bool {
+        self.partners.keys().any(|vnode| self.change != 0 || self.partner(view, *vnode).is_some())
+    }
+
+    /// Whether the `heir` gets the value with this hash. A change of members takes all to the home.
+    fn covers(&self, view: &ClusterView, store: &Store, heir: u16, (vnode, hash): HashedKey) -> bool {
+        if self.partner(view, vnode) == Some(heir) && homes::heir(view, vnode) != Some(heir) {
+            return store.holds_value_of_quorum(vnode, hash);
+        }
         let began = self.stood_in.get(&vnode).filter(|_| self.change == 0);
         began.is_none_or(|began| store.changed_at(vnode, hash) >= Some(*began))
     }
@@ -107,10 +142,12 @@ impl Duties {
     }
 
     fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
+        if self.partner(view, vnode) == Some(heir) {
+            self.partners.remove(&vnode);
+        }
         self.taken.insert((vnode, heir, view.member(heir).generation));
-        self.handed.insert(vnode);
-        if homes::home(view, vnode) == Some(heir) {
-            self.stood_in.remove(&vnode);
+        if homes::home(view, vnode) == Some(heir) && self.stood_in.remove(&vnode).is_some() {
+            self.handed.insert(vnode);
         }
     }
 }
@@ -126,18 +163,19 @@ pub(super) async fn follow(replicas: &Replicas) {
         // What this node rebuilds, other owners have.
         let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready, local.now());
         let awaits = duties.awaits(due.keys().copied(), |heir| replicas.can_ask(&view, heir), Instant::now());
-        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), !awaits);
+        let owes_partner = duties.owes_partner(&view);
+        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), !awaits, owes_partner);
+        // Until a change ends, this node keeps its old role too. Afterwards it needs the room for its new one.
+        if duties.change == 0 {
+            for vnode in std::mem::take(&mut duties.handed) {
+                demote(&local.store, vnode).await;
+            }
+        }
         let each = due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, &duties, *heir, vnodes));
         let mut is_complete = true;
         for ((heir, vnodes), taken) in due.iter().zip(join_all(Vec::from_iter(each)).await) {
             vnodes[..taken].iter().for_each(|vnode| duties.note_taken(&view, *vnode, *heir));
             is_complete &= taken == vnodes.len();
-        }
-        // Until a change ends, this node keeps its old role too.
-        if due.is_empty() && duties.change == 0 {
-            for vnode in std::mem::take(&mut duties.handed) {
-                demote(&local.store, vnode).await;
-            }
         }
         if !is_complete {
             sleep(RETRY).await;
@@ -170,7 +208,7 @@ async fn hand_over(
         }
         Ok(is_taken)
     };
-    let picks = |key| duties.covers(&local.store, key).then(|| (key, fence(view, key.0)));
+    let picks = |key| duties.covers(view, &local.store, heir, key).then(|| (key, fence(view, key.0)));
     send_pages(&local.store, vnodes, picks, send).await
 }
 

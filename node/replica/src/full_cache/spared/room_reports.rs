@@ -74,6 +74,12 @@ impl LocalReplica {
         Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }
     }
 
+    /// Whether a change of members has left this node with the only copy of values that a quorum has written.
+    #[doc(hidden)]
+    pub fn owes_second_copies(&self) -> bool {
+        self.vnodes.standing.lock().bequest.owes_partner
+    }
+
     /// Why the rebuild cannot go on, with the node as the subject.
     #[doc(hidden)]
     pub fn shortage_notice(&self) -> Option<String> {

@@ -104,6 +104,12 @@ impl Shard {
         self.entries.find_by_hash(vnode, hash).is_some_and(|at| self.is_live(at))
     }
 
+    /// See [`Store::holds_value_of_quorum`](crate::Store::holds_value_of_quorum).
+    pub(crate) fn holds_value_of_quorum(&self, vnode: Vnode, hash: u64) -> bool {
+        let found = self.entries.find_by_hash(vnode, hash);
+        found.is_some_and(|at| self.is_live(at) && record::is_quorum(self.entries.head(at)))
+    }
+
     /// See [`Store::key_of`](crate::Store::key_of).
     pub(crate) fn key_of(&self, vnode: Vnode, hash: u64) -> Option<Key> {
         let at = self.entries.find_by_hash(vnode, hash).filter(|at| self.is_live(*at))?;
