@@ -3,7 +3,7 @@
 use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
-    eviction::{doubts::Doubts, owed_checks::OwedChecks, policy::Spared, roles::Roles},
+    eviction::{doubts::Doubts, evicted_quorums::EvictedQuorums, policy::Spared, roles::Roles},
     occupancy::Occupancy,
     regions,
     watermarks::Marks,
@@ -38,7 +38,7 @@ pub(crate) struct Agreement {
     /// It has gaps from before its start that a policy which evicts has left.
     had_evicted: AtomicBool,
     pub(crate) roles: Roles,
-    pub(crate) owed_checks: OwedChecks,
+    pub(crate) evicted_quorums: EvictedQuorums,
     pub(crate) reports: CopyReports,
 }
 
@@ -58,7 +58,7 @@ impl Agreement {
             has_gaps,
             had_evicted: false.into(),
             roles: Roles::new(vnodes),
-            owed_checks: OwedChecks::new(shard_bits),
+            evicted_quorums: EvictedQuorums::new(shard_bits),
             reports: CopyReports::default(),
         }
     }

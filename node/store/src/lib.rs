@@ -109,9 +109,9 @@ pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
 pub use digest::Digest;
 #[doc(hidden)]
-pub use eviction::holders::Holders;
+pub use eviction::evicted_quorums::MISSES_PER_FIND;
 #[doc(hidden)]
-pub use eviction::owed_checks::CHECKS_PER_FIND;
+pub use eviction::holders::Holders;
 #[doc(hidden)]
 pub use eviction::spared::Footprint;
 pub use eviction::{

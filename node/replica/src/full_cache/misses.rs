@@ -3,8 +3,8 @@
 //! It could if this node has lost the key, or if a write through another node is still on its way. So a node believes its own misses
 //! only in vnodes to which no other node writes. That is the case with one address, with Sentinel, and with cluster clients. In a full
 //! cache only the home does. What it has evicted is a miss, although another owner may still hold a copy. That is rare unless the home is
-//! busier than the others. So it checks a sample, and all misses once more than one in a hundred is found. A value of a quorum counts as
-//! found when the home evicts it, because its partner keeps it too.
+//! busier than the others. So it checks a sample, and all misses once more than one in a hundred is found. It also checks them while it evicts
+//! the values of quorums, which its partner keeps too.
 //!
 //! If no other node reads in those vnodes either, the node *serves alone*, and its [fills](super::fills) may wait.
 //!
@@ -19,7 +19,7 @@ use shoal_membership::ClusterView;
 use shoal_node_base::mutant;
 use shoal_peer::Completeness;
 use shoal_proto::types::{Key, NodeId, ReplicaOp, UnixMillis, Vnode};
-use shoal_store::CHECKS_PER_FIND;
+use shoal_store::MISSES_PER_FIND;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// So many misses are checked after anything that has raised a doubt. Where they are rare, the checks cost nothing worth saving.
@@ -68,7 +68,7 @@ impl LocalReplica {
             && match self.cluster_evicts() {
                 true => {
                     self.has_had_all_keys(view, vnode)
-                        && !self.store.owes_checks()
+                        && !self.store.lacks_values_of_partners()
                         && !now.0.is_multiple_of(SAMPLED)
                 }
                 false => self.store.is_whole(),
@@ -97,9 +97,6 @@ impl LocalReplica {
         let is_check =
             || believed.is_some() || !self.cluster_evicts() || home(view, vnode) == view.my_index();
         self.vnodes.misses.note_miss(vnode, believed, is_check);
-        if self.store.owes_checks() && is_check() {
-            self.store.note_checked_miss();
-        }
     }
 
     /// Notes that another owner has had a key of `vnode` which this node has missed.
@@ -159,7 +156,7 @@ impl Misses {
     }
 
     fn note_find(&self) {
-        self.checked.store(self.checked.load(Relaxed).saturating_sub(CHECKS_PER_FIND), Relaxed);
+        self.checked.store(self.checked.load(Relaxed).saturating_sub(MISSES_PER_FIND), Relaxed);
     }
 
     /// Notes a miss that the `home` of its key has not confirmed.
@@ -267,7 +264,7 @@ mod tests {
 
     #[test]
     fn misses_are_believed_only_while_other_owners_answer_few_of_them() {
-        for (one_in, is_believed) in [(CHECKS_PER_FIND / 2, false), (2 * CHECKS_PER_FIND, true)] {
+        for (one_in, is_believed) in [(MISSES_PER_FIND / 2, false), (2 * MISSES_PER_FIND, true)] {
             let misses = Misses::new(1);
             for _ in 0..100 {
                 misses.note_find();

@@ -5,13 +5,13 @@
 //! - **What clients use:** `popularity`, `recent_hits` and `bursts` count hits, and `losses` notices harmful evictions.
 //!   `recency` hands that knowledge to a store that is being filled.
 //! - **Other owners:** `roles`, `holders` and `read_reports` tell which copies matter, and `refetch` brings one back. `doubts` hides
-//!   the values that a client may have removed elsewhere. `owed_checks` tells when a miss needs another owner.
+//!   the values that a client may have removed elsewhere. `evicted_quorums` tells when a miss needs another owner.
 
 pub(crate) mod bursts;
 pub(crate) mod doubts;
+pub(crate) mod evicted_quorums;
 pub(crate) mod holders;
 pub(crate) mod losses;
-pub(crate) mod owed_checks;
 pub(crate) mod policy;
 mod popularity;
 pub(crate) mod read_reports;

@@ -20,7 +20,8 @@ const COUNTED: usize = 200;
 async fn after_eviction(settle_step: Duration) -> (TestCluster, String) {
     let cluster = start(prepare(settle_step)).await;
     let tag = hash_tag(&cluster, HOME).await;
-    check_each(&cluster, (HOME, "ALL"), KEYS, &format!("SET {tag}old# v"), "OK").await;
+    check_each(&cluster, (HOME, "ONE"), KEYS, &format!("SET {tag}old# v"), "OK").await;
+    eventually("all owners have them", async || (0..3).all(|node| held(&cluster, node, &tag) == KEYS)).await;
     evict_all(&cluster, HOME).await;
     (cluster, tag)
 }
@@ -34,21 +35,17 @@ async fn hash_tag(cluster: &TestCluster, home: usize) -> String {
     format!("{{{number}}}")
 }
 
-/// How many operations `node` sends to others while it misses [`COUNTED`] keys with this hash `tag`.
-async fn sent(cluster: &TestCluster, node: usize, tag: &str) -> usize {
-    // Background work sends operations too, so a busy machine must not take long.
-    let (mut client, mut reads) = (cluster.connect(node).await, redis::pipe());
-    for number in 0..COUNTED {
-        reads.cmd("CL").arg("ONE").arg("GET").arg(format!("{tag}missing{number}"));
-    }
+/// How many operations `node` sends to others while it serves `command` for [`COUNTED`] keys.
+async fn sent(cluster: &TestCluster, node: usize, command: &str) -> usize {
     let before = cluster.metric(node, OPERATIONS);
-    reads.exec_async(&mut client).await.unwrap();
+    each(cluster, (node, "ONE"), COUNTED, command).await;
     (cluster.metric(node, OPERATIONS) - before) as usize
 }
 
-/// A pause on a busy machine has misses checked again.
+/// Background work sends operations too, and a pause on a busy machine has misses checked again.
 async fn miss_until_final(cluster: &TestCluster, tag: &str) {
-    eventually("misses ask nobody", async || sent(cluster, HOME, tag).await < COUNTED / 4).await;
+    let read = format!("GET {tag}missing#");
+    eventually("misses ask nobody", async || sent(cluster, HOME, &read).await < COUNTED / 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -56,7 +53,7 @@ async fn the_miss_of_a_home_is_final_until_another_node_writes() {
     let (cluster, tag) = after_eviction(OFTEN).await;
     miss_until_final(&cluster, &tag).await;
     check_each(&cluster, (0, "ALL"), 1, &format!("SET {tag}foreign v"), "OK").await;
-    assert!(sent(&cluster, HOME, &tag).await >= COUNTED);
+    assert!(sent(&cluster, HOME, &format!("GET {tag}missing#")).await >= COUNTED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,23 +61,26 @@ async fn another_owner_never_believes_its_miss() {
     let (cluster, tag) = after_eviction(OFTEN).await;
     evict_all(&cluster, 0).await;
     each(&cluster, (0, "ONE"), 2_500, &format!("GET {}missing#", hash_tag(&cluster, 0).await)).await;
-    assert!(sent(&cluster, 0, &tag).await >= COUNTED);
+    assert!(sent(&cluster, 0, &format!("GET {tag}missing#")).await >= COUNTED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn misses_of_other_homes_give_a_home_no_trust_in_its_own() {
     let (cluster, tag) = after_eviction(OFTEN).await;
     each(&cluster, (HOME, "ONE"), 2_500, &format!("GET {}missing#", hash_tag(&cluster, 0).await)).await;
-    assert!(sent(&cluster, HOME, &tag).await >= COUNTED);
+    assert!(sent(&cluster, HOME, &format!("GET {tag}missing#")).await >= COUNTED);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_home_that_evicts_the_values_of_quorums_checks_its_next_misses() {
+async fn a_home_that_has_evicted_the_values_of_quorums_checks_its_misses() {
     let (cluster, tag) = after_eviction(OFTEN).await;
     miss_until_final(&cluster, &tag).await;
-    check_each(&cluster, (HOME, "ALL"), 2 * COUNTED, &format!("SET {tag}login# v"), "OK").await;
+    check_each(&cluster, (HOME, "ALL"), KEYS, &format!("SET {tag}login# v"), "OK").await;
     evict_all(&cluster, HOME).await;
-    assert!(sent(&cluster, HOME, &tag).await >= COUNTED);
+    // Misses displace nothing on the partner, so their number changes nothing.
+    let read = format!("GET {tag}missing#");
+    each(&cluster, (HOME, "ONE"), 2 * COUNTED, &read).await;
+    assert!(sent(&cluster, HOME, &read).await > COUNTED / 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -202,8 +202,8 @@ impl Shard {
         sometimes("value evicted");
         self.agreement.note_gap();
         let value = self.entries.fields(at);
-        if value.is_quorum && self.agreement.roles.of(value.vnode) == Role::Home {
-            self.agreement.owed_checks.note_eviction(self.values().count);
+        if self.agreement.roles.of(value.vnode) == Role::Home {
+            self.agreement.evicted_quorums.note_eviction(value.is_quorum, || self.values().count);
         }
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);
