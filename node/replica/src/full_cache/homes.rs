@@ -63,6 +63,13 @@ pub(crate) fn heir(view: &ClusterView, vnode: Vnode) -> Option<u16> {
         .filter(|next| *next != me && (home(view, vnode) != Some(*next) || !row.contains(&me)))
 }
 
+/// Whether this node is the home of `vnode` both before and after a change of its owners.
+pub(crate) fn stays_home(view: &ClusterView, vnode: Vnode) -> bool {
+    let next = next_keepers(view, vnode).filter(|_| view.is_changing(vnode));
+    next.is_some_and(|(_, next)| next.first().copied() == view.my_index())
+        && home(view, vnode) == view.my_index()
+}
+
 /// The partner that a change of members is going to give this node as the home of `vnode`, unless that keeps its values already.
 pub(crate) fn new_partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
     let [home, partner] = next_keepers(view, vnode)?.1[..] else { return None };

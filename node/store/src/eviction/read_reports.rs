@@ -116,6 +116,12 @@ impl Store {
         self.lock_shard(hash).holds(vnode, hash)
     }
 
+    /// Whether the shard of this hash takes further values without evicting others.
+    #[must_use]
+    pub fn has_room_at(&self, hash: u64) -> bool {
+        self.shards.look(self.shard_number(hash)).has_room()
+    }
+
     /// Whether the key with this hash has a value that was last changed through a quorum.
     #[must_use]
     pub fn holds_value_of_quorum(&self, vnode: Vnode, hash: u64) -> bool {

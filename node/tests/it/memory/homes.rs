@@ -1,7 +1,7 @@
 //! A cache that has evicted keeps its keys through changes of members, and each new home has those of the old one.
 
 use super::{
-    nothing_returns::{OFTEN, check_each},
+    nothing_returns::{OFTEN, check_each, wait_settled},
     sole_copies::held,
 };
 use crate::{
@@ -93,16 +93,20 @@ async fn a_join_keeps_all_keys() {
     keeps_all_keys(&start(3, 1).await, 3, "join").await;
 }
 
+async fn join_until_safe(cluster: &TestCluster) {
+    let said = run(&["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()], b"").await;
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+    let is_safe = async || (0..4).all(|node| cluster.info(node).stop_risk().is_none());
+    eventually("all are safe to stop", is_safe).await;
+}
+
 /// An old member has room for further values only once it has given up its vnodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_partners_get_the_values_of_quorums_from_their_homes_before_those_are_safe_to_stop() {
     let cluster = start(3, 1).await;
     let keys = leave_one_copy(&cluster, |_| 0).await;
     let before = Vec::from_iter(keys.iter().map(|(key, ..)| owners(&cluster, key).1));
-    let said = run(&["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()], b"").await;
-    assert_eq!(said.code, Some(0), "{}", said.stderr);
-    let is_safe = async || (0..4).all(|node| cluster.info(node).stop_risk().is_none());
-    eventually("all are safe to stop", is_safe).await;
+    join_until_safe(&cluster).await;
     let mut of_old_members = 0;
     for ((key, ..), before) in keys.iter().zip(before) {
         let partner = owners(&cluster, key).1[1];
@@ -110,6 +114,25 @@ async fn new_partners_get_the_values_of_quorums_from_their_homes_before_those_ar
         of_old_members += usize::from(partner == before[2]);
     }
     assert!(of_old_members > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_makes_no_full_member_evict() {
+    let mut cluster = TestCluster::prepare(4, |config| {
+        config.seeds.truncate(3);
+        (config.vnodes, config.settle_step, config.max_memory) = (16, OFTEN, 2 << 20);
+    });
+    for i in 0..4 {
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    check_each(&cluster, (0, "ALL"), 700, "SET page:# +++++", "OK").await;
+    wait_settled(&cluster, &[0, 1, 2]).await;
+    let evictions = || [0, 1, 2].map(|node| cluster.node(node).local().store.stats().evictions);
+    let before = evictions();
+    assert!(before.iter().all(|count| *count > 0));
+    join_until_safe(&cluster).await;
+    assert_eq!(evictions(), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,8 @@
 //! This node names its keys, and the heir [refetches](crate) those that it lacks. So an heir that has evicted nothing costs
 //! only a list of hashes. Afterwards the values are extra copies here, or they would compete with those that this node is to keep.
 //!
+//! A home that stays has evicted the values that it lacks. It takes them only if it has room, or it would evict better ones for them.
+//!
 //! **Rejected:** rebuilding the vnode on an owner that stays. It would stop voting meanwhile, although it has lost nothing. Handing
 //! back older values. The home has evicted those that it lacks, and would evict others for them, which it may hold alone.
 
@@ -155,6 +157,12 @@ impl Duties {
 pub(super) async fn follow(replicas: &Replicas) {
     let (local, mut duties) = (&replicas.local, Duties::default());
     while !local.cluster_evicts() {
+        // A change of members may be what fills the cache.
+        let view = local.cluster.view();
+        match view.record().and_then(|record| record.handover()) {
+            Some(_) => duties.follow_change(&view),
+            None => duties = Duties::default(),
+        }
         replicas.peers.cores.ticks.next(IDLE).await;
     }
     let mut views = local.cluster.subscribe();

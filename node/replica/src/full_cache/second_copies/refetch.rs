@@ -6,6 +6,7 @@
 
 use crate::{
     LocalReplica, Nearby, Need, Replicas,
+    full_cache::homes,
     local::{batch::admits, owns},
 };
 use futures::future::join_all;
@@ -45,11 +46,12 @@ impl Replicas {
         }
         // The source may have further keys for this home.
         self.local.vnodes.misses.doubt();
-        let keys = keys.into_iter().map(|(key, _)| key);
-        let mut lacking =
-            &Vec::from_iter(keys.filter(|(vnode, hash)| !self.local.store.holds(*vnode, *hash)))[..];
+        let (view, store) = (self.local.cluster.view(), &self.local.store);
+        let is_wanted = |(vnode, hash): &HashedKey| {
+            !store.holds(*vnode, *hash) && (!homes::stays_home(&view, *vnode) || store.has_room_at(*hash))
+        };
+        let mut lacking = &Vec::from_iter(keys.into_iter().map(|(key, _)| key).filter(is_wanted))[..];
         // A new owner keeps no doubts from before the change.
-        let view = self.local.cluster.view();
         let vnodes =
             BTreeSet::from_iter(lacking.iter().map(|it| it.0).filter(|vnode| !view.is_owner(*vnode)));
         let forwarded =

@@ -2,7 +2,16 @@
 
 use crate::shard::*;
 
+/// A shard that evicts has less than this part of its capacity free.
+const FREE_PART: u64 = 16;
+
 impl Shard {
+    /// See [`Store::has_room_at`](crate::Store::has_room_at).
+    pub(crate) fn has_room(&self) -> bool {
+        let capacity = self.capacity();
+        self.values().bytes < capacity - capacity / FREE_PART
+    }
+
     /// Whether what is held beyond the ceiling may stay until later steps.
     pub(in crate::shard) fn may_wait(&mut self) -> bool {
         let beyond = self.used().saturating_sub(self.ceiling);
