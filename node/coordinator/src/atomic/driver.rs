@@ -755,13 +755,18 @@ impl Driver {
         let late = LateOwners::new(&links, batch.vnode, self.leader.hedge_after);
         let mut slow = Owners::from_slice(&goal.targets);
         slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
-        let mut tardy = Owners::new();
-        let hold = || patience::hold(deadline.saturating_duration_since(now));
-        tardy.extend(slow.iter().copied().filter(|it| view.is_slow(*it) && late.last_delay(*it) > hold()));
         let has_lease = || self.leader.replicas.local.acceptor().term(batch.vnode, self.now.millis).is_some();
         let asks_all = (view.has_edits_at_one() || batch.sync.is_some())
             && !has_lease()
             && !mutant::leads_without_handover();
+        let is_tardy = |owner: &u16| {
+            let lag = if view.is_slow(*owner) { late.last_delay(*owner) } else { Duration::ZERO };
+            // An owner that may be alone with edits in place is given up only after the leader lease.
+            let stalled = if asks_all { Duration::ZERO } else { late.stalled_for(iter::once(*owner), now) };
+            patience::is_tardy(lag, stalled, deadline.saturating_duration_since(now))
+        };
+        let mut tardy = Owners::new();
+        tardy.extend(slow.iter().copied().filter(is_tardy));
         let mut given_up_at = None;
         if asks_all || self.leader.replicas.local.store.may_have_evicted() {
             let patience = if asks_all { limits::LEADER_LEASE } else { limits::SOLE_COPY_PATIENCE };

@@ -15,6 +15,12 @@ pub(crate) fn hold(time: Duration) -> Duration {
     attempt(time) / 2
 }
 
+/// Whether it is in vain to [`hold`] a round for an owner whose answers `lag`, or that has `stalled`. Behind a broken link, another
+/// leader would interrupt each such round, and the two would give way until their operations time out.
+pub(super) fn is_tardy(lag: Duration, stalled: Duration, time: Duration) -> bool {
+    lag.max(stalled) > hold(time)
+}
+
 /// A [search](crate::full_cache::search) lasts at most so long. It spans several attempts, and leaves two for the operation itself.
 pub(super) fn search(time: Duration) -> Duration {
     time - 2 * attempt(time)
@@ -29,6 +35,16 @@ pub(super) fn give_way(took: Duration, time: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_round_waits_neither_for_a_lagging_owner_nor_for_one_that_has_stalled() {
+        let ms = Duration::from_millis;
+        let delays = [(100, 100), (200, 0), (0, 200)];
+        assert_eq!(
+            delays.map(|(lag, stalled)| is_tardy(ms(lag), ms(stalled), ms(1_000))),
+            [false, true, true]
+        );
+    }
 
     #[test]
     fn a_leader_gives_way_for_a_whole_round_but_not_until_it_counts_as_dead() {

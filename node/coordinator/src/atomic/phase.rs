@@ -22,7 +22,7 @@ pub(crate) struct Terms {
     pub(super) dead: Owners,
     /// Those that are slow or late. They are asked last.
     pub(super) slow: Owners,
-    /// The slow ones whose answers come after any courtesy has ended.
+    /// The slow ones whose answers will come after any courtesy has ended.
     pub(super) tardy: Owners,
     /// It leaves no key to a [search](crate::full_cache::search), and waits for the owners itself.
     pub(super) insists: bool,
