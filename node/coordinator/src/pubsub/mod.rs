@@ -165,6 +165,13 @@ impl Bus {
         self.ask_each(&peers, call, timeout)
     }
 
+    /// Whether a question to those of them that would get a message on `channel` would [wait](Peers::lags).
+    pub fn audience_lags(&self, channel: &[u8], patience: Duration) -> bool {
+        let (view, now) = (self.cluster.glance(), Instant::now());
+        let may_want = |peer: &&NodeId| self.audiences.read().may_subscribe(peer, channel, now);
+        self.living_peers().iter().filter(may_want).any(|peer| self.peers.lags(&view, peer, patience))
+    }
+
     fn ask_each<C: Call>(
         &self,
         peers: &BTreeSet<NodeId>,
