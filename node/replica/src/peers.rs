@@ -188,6 +188,20 @@ impl Peers {
     /// if there is nothing to wait for.
     #[doc(hidden)]
     pub fn writes_answered(&self, timeout: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let waits = self.ask_for_acks(timeout, |link| link.writes().answered(timeout));
+        (!waits.is_empty()).then(|| join_all(waits).map(drop))
+    }
+
+    /// Waits until each write to a living peer is answered or has become a hint, at most for `timeout`.
+    #[doc(hidden)]
+    pub async fn finish_writes(&self, timeout: Duration) {
+        self.send_all();
+        let pending = self.ask_for_acks(timeout, |link| Some(link.writes().clone()));
+        let _ = tokio::time::timeout(timeout, join_all(pending.iter().map(|writes| writes.ended()))).await;
+    }
+
+    /// Asks the living peers to acknowledge their pending writes at once. Returns what it `takes` of those links.
+    fn ask_for_acks<T>(&self, timeout: Duration, takes: impl Fn(&Link) -> Option<T>) -> Vec<T> {
         let view = self.cluster.view();
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
@@ -195,8 +209,7 @@ impl Peers {
         let links = living.flat_map(|(_, peer)| peer.links.all());
         let pending =
             links.filter(|link| !link.writes().is_empty()).inspect(|link| link.ask_for_acks(timeout));
-        let waits: Vec<_> = pending.filter_map(|link| link.writes().answered(timeout)).collect();
-        (!waits.is_empty()).then(|| join_all(waits).map(drop))
+        pending.filter_map(|link| takes(link)).collect()
     }
 
     /// Tells when operations have begun to gather on a link.

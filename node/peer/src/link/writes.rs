@@ -97,6 +97,11 @@ impl PendingWrites {
         })
     }
 
+    /// Waits for the writes that are pending now, even if an earlier wait has given up on them. Each ends by its timeout.
+    pub async fn ended(&self) {
+        self.reach(self.begun.load(SeqCst)).await;
+    }
+
     /// The number of the last write, if any is pending.
     #[inline]
     fn last(&self) -> Option<u64> {

@@ -9,7 +9,8 @@ use crate::{
 };
 use redis::AsyncCommands as _;
 use shoal_proto::types::Consistency;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::{net::TcpStream, time::sleep};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_stopped_owner_missed_is_handed_to_it_when_it_is_back() {
@@ -65,6 +66,33 @@ async fn a_node_that_stops_leaves_its_hints_to_another_one() {
     let (taken, refused) =
         (told(1, "shoal_hints_replayed_total").await, told(1, "shoal_hints_expired_total").await);
     assert!(taken + refused >= KEYS, "{taken} taken, {refused} refused");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_waits_for_its_writes_to_owners_that_pause() {
+    const KEYS: u64 = 100;
+    let mut processes = Processes::start_with(3, 0, ["--request-timeout", "30s", "--gossip-phi", "100"]);
+    processes.all_ready().await;
+    processes.connected(0).await;
+    let (first, second) = (processes.listen[0], processes.listen[1]);
+    processes.running[1..].iter().for_each(|node| node.signal("STOP"));
+    // Only the first few reach the sockets of the owners. The others wait for those to be answered.
+    let mut client = connect(first.resp).await;
+    for key in 0..KEYS {
+        let () = client.set(key, key).await.unwrap();
+    }
+    drop(client);
+    processes.running[0].signal("TERM");
+    eventually("its port is closed", async || TcpStream::connect(first.resp).await.is_err()).await;
+    // The pause has to outlast the second for which a command waits for earlier writes.
+    sleep(Duration::from_millis(1_500)).await;
+    processes.running[1..].iter().for_each(|node| node.signal("CONT"));
+    assert_eq!(processes.running[0].ended().await.code(), Some(0), "{}", processes.running[0].stderr());
+    let has_all = async || {
+        let mut read = at(Consistency::Quorum, "EXISTS");
+        read.arg(Vec::from_iter(0..KEYS)).query_async(&mut connect(second.resp).await).await == Ok(KEYS)
+    };
+    eventually("the other owners have the writes", has_all).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
