@@ -20,7 +20,7 @@ use crate::{
 use arc_swap::ArcSwap;
 use connect::Connector;
 use dialling::Undialled;
-use futures::{FutureExt as _, future::join_all};
+use futures::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
 use shoal_node_base::{cores::Cores, limits::is_large_cluster, tls::Tls};
@@ -188,20 +188,6 @@ impl Peers {
     /// if there is nothing to wait for.
     #[doc(hidden)]
     pub fn writes_answered(&self, timeout: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let waits = self.ask_for_acks(timeout, |link| link.writes().answered(timeout));
-        (!waits.is_empty()).then(|| join_all(waits).map(drop))
-    }
-
-    /// Waits until each write to a living peer is answered or has become a hint, at most for `timeout`.
-    #[doc(hidden)]
-    pub async fn finish_writes(&self, timeout: Duration) {
-        self.send_all();
-        let pending = self.ask_for_acks(timeout, |link| Some(link.writes().clone()));
-        let _ = tokio::time::timeout(timeout, join_all(pending.iter().map(|writes| writes.ended()))).await;
-    }
-
-    /// Asks the living peers to acknowledge their pending writes at once. Returns what it `takes` of those links.
-    fn ask_for_acks<T>(&self, timeout: Duration, takes: impl Fn(&Link) -> Option<T>) -> Vec<T> {
         let view = self.cluster.view();
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
@@ -209,7 +195,22 @@ impl Peers {
         let links = living.flat_map(|(_, peer)| peer.links.all());
         let pending =
             links.filter(|link| !link.writes().is_empty()).inspect(|link| link.ask_for_acks(timeout));
-        pending.filter_map(|link| takes(link)).collect()
+        let waits: Vec<_> = pending.filter_map(|link| link.writes().answered(timeout)).collect();
+        (!waits.is_empty()).then(|| join_all(waits).map(drop))
+    }
+
+    /// Waits, at most for `timeout`, while so many peers owe answers that a write may have reached no other owner. A write that times out
+    /// becomes a hint.
+    #[doc(hidden)]
+    pub async fn await_second_copies(&self, timeout: Duration) {
+        let other_owners = self.cluster.view().record().map_or(0, |it| it.table().replicas() - 1).max(1);
+        let ended = |peer: &Peer| {
+            let writes = Vec::from_iter(peer.links.all().map(|link| link.writes().clone()));
+            async move { _ = join_all(writes.iter().map(|it| it.ended())).await }
+        };
+        let mut owing = FuturesUnordered::from_iter(self.peers.read().values().map(ended));
+        let answered = async { while owing.len() >= other_owners && owing.next().await.is_some() {} };
+        let _ = tokio::time::timeout(timeout, answered).await;
     }
 
     /// Tells when operations have begun to gather on a link.

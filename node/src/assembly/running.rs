@@ -242,7 +242,11 @@ impl RunningNode {
         let frontends = std::mem::take(&mut self.frontends);
         let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();
 
-        self.core.replicas.peers.finish_writes(limits::DRAIN).await;
+        // Those that fail become hints.
+        if let Some(answered) = self.core.coordinator.await_writes() {
+            answered.await;
+        }
+        self.core.replicas.peers.await_second_copies(limits::DRAIN).await;
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.
         self.core.shutdown.cancel();

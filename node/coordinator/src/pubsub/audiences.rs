@@ -38,13 +38,8 @@ impl Audiences {
 
     /// Whether `peer` may have a receiver of `message`.
     pub(super) fn may_want(&self, peer: &NodeId, message: &Message, now: Instant) -> bool {
-        !is_for_subscribers(message) || self.may_subscribe(peer, &message.channel, now)
-    }
-
-    /// Whether `peer` may have a subscriber of `channel`.
-    pub(super) fn may_subscribe(&self, peer: &NodeId, channel: &[u8], now: Instant) -> bool {
-        let heard = self.0.get(peer).filter(|heard| now < heard.until);
-        heard.is_none_or(|heard| heard.interest.covers(channel))
+        let heard = self.0.get(peer).filter(|heard| now < heard.until && is_for_subscribers(message));
+        heard.is_none_or(|heard| heard.interest.covers(&message.channel))
     }
 }
 

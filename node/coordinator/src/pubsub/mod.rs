@@ -1,7 +1,7 @@
 //! Carries published messages to the subscribers on every node: at most once, and in the order of their publisher.
 //!
 //! - `outbox` queues messages for peers, `relay` sends them, and `inbox` takes those of peers.
-//! - `announce` tells peers the `interest` of this node, and `audiences` keeps theirs.
+//! - `announce` tells peers the `interest` of this node, and `audiences` keeps theirs. `promptness` tells whether to ask them.
 //! - `events` publishes keyspace events.
 //! - `wake` tells blocked clients when to try again.
 
@@ -11,6 +11,7 @@ mod events;
 mod inbox;
 mod interest;
 mod outbox;
+mod promptness;
 mod relay;
 mod wake;
 
@@ -80,6 +81,7 @@ pub struct Bus {
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
     awaited: Box<wake::Awaited>,
+    promptness: Arc<Mutex<promptness::Promptness>>,
 }
 
 impl fmt::Debug for Bus {
@@ -115,6 +117,7 @@ impl Bus {
             announced: Mutex::default(),
             audiences: RwLock::default(),
             awaited: Box::default(),
+            promptness: Arc::default(),
         }
     }
 
@@ -162,14 +165,17 @@ impl Bus {
     ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
         let (mut peers, now) = (self.living_peers(), Instant::now());
         peers.retain(|peer| self.audiences.read().may_want(peer, message, now));
-        self.ask_each(&peers, call, timeout)
+        let (replies, promptness) = (self.ask_each(&peers, call, timeout), self.promptness.clone());
+        async move {
+            let replies = replies.await;
+            promptness.lock().note_answers(now, Instant::now(), timeout);
+            replies
+        }
     }
 
-    /// Whether a question to those of them that would get a message on `channel` would [wait](Peers::lags).
-    pub fn audience_lags(&self, channel: &[u8], patience: Duration) -> bool {
-        let (view, now) = (self.cluster.glance(), Instant::now());
-        let may_want = |peer: &&NodeId| self.audiences.read().may_subscribe(peer, channel, now);
-        self.living_peers().iter().filter(may_want).any(|peer| self.peers.lags(&view, peer, patience))
+    /// Whether they have lately answered [`Self::ask_audience`] at once.
+    pub fn has_prompt_audience(&self) -> bool {
+        self.promptness.lock().holds(Instant::now())
     }
 
     fn ask_each<C: Call>(

@@ -1,6 +1,6 @@
 //! Carries published messages and calls, which gateways receive as well as members.
 
-use super::{LinkKind, Peer, Peers, slowness};
+use super::{LinkKind, Peer, Peers};
 use crate::{Done, ReplicaRequest};
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use shoal_membership::ClusterView;
@@ -88,16 +88,6 @@ impl Peers {
         let is_silent = self.link_for(target, 0).silence(Instant::now()) >= timeout.max(LONG_SILENCE);
         let reply = self.ask(target, call, timeout);
         async move { if is_silent { None } else { reply.await.ok() } }
-    }
-
-    /// Whether a call to `target` would wait, because that is slow or has been silent for the caller's `patience`.
-    #[doc(hidden)]
-    pub fn lags(&self, view: &ClusterView, target: &NodeId, patience: Duration) -> bool {
-        let link = self.link_for(target, 0);
-        // Only members get a verdict, which a single late answer does not change.
-        let member = view.record().and_then(|record| record.index_of(target));
-        link.silence(Instant::now()) >= patience
-            || (link.last_delay() >= slowness::LATE && member.is_none_or(|member| view.is_slow(member)))
     }
 
     /// Asks any node for its ring record. One that is no member by this node's record may be the only one to know the next.
@@ -227,17 +217,12 @@ mod tests {
         let freeze = CancellationToken::new();
         let nodes = with_lossy_peer(freeze.clone()).await;
         let ask = |timeout| nodes[0].peers().ask_unless_silent(nodes[1].id(), Ping, timeout);
-        let lags = |patience| {
-            nodes[0].peers().lags(&nodes[0].replicas().local.cluster.view(), nodes[1].id(), patience)
-        };
         while ask(limits::PUBSUB_PATIENCE).await.is_none() {}
-        assert!(!lags(limits::PUBSUB_PATIENCE));
         freeze.cancel();
         assert_eq!(ask(LOOK_AGAIN).now_or_never(), None);
         let link = nodes[0].peers().link_for(nodes[1].id(), 0);
         eventually(|| link.silence(Instant::now()) >= LONG_SILENCE).await;
         assert_eq!(ask(LOOK_AGAIN).now_or_never(), Some(None));
-        assert!(lags(LONG_SILENCE));
     }
 
     #[tokio::test]

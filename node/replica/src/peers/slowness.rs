@@ -10,7 +10,7 @@ use std::{
 };
 
 /// An answer is late if it takes this long, and so many times as long as that of the median peer.
-pub(super) const LATE: Duration = Duration::from_millis(20);
+const LATE: Duration = Duration::from_millis(20);
 const FACTOR: u32 = 4;
 /// How many samples in a row make a peer slow, and how many end that.
 const SAMPLES_TO_SLOW: u8 = 3;

@@ -58,13 +58,12 @@ pub(super) fn counts_cluster(frontend: &RespFrontend, session: &Session) -> bool
 }
 
 /// Whether `PUBLISH` asks the other nodes for their subscribers. Redisson waits for as many answers as it has counted. In a pipeline,
-/// a round trip for each message would be forty times slower, so the counts that the nodes have reported must do. They do
-/// beside a slow node too, which would hold up all later commands of the connection.
-pub(super) fn asks_others(frontend: &RespFrontend, session: &Session, request: &Request) -> bool {
-    let patience = frontend.live.request_timeout() / PATIENCE;
-    let lags = || frontend.bus.as_ref().is_some_and(|bus| bus.audience_lags(request.argument(1), patience));
-    wants_exact_counts(frontend, session)
-        || (session.mode == Mode::Standalone && !session.is_pipelined && !lags())
+/// a round trip for each message would be forty times slower, so the counts that the nodes have reported must do. They also
+/// do beside a slow node, which would hold up all later commands of the connection.
+pub(super) fn asks_others(frontend: &RespFrontend, session: &Session) -> bool {
+    let is_prompt = || frontend.bus.as_ref().is_none_or(|bus| bus.has_prompt_audience());
+    (session.mode == Mode::Standalone && !session.is_pipelined && is_prompt())
+        || wants_exact_counts(frontend, session)
 }
 
 /// A cluster client adds up the counts of all nodes.
