@@ -54,6 +54,8 @@ const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long silent old owners are waited for in phase 2. One that only has a hiccup would go on serving ONE from a copy that gets no
 /// more writes.
 const OLD_OWNERS: Duration = Duration::from_secs(3);
+/// How long a change waits for a home that is down, and would lose its vnode. It may only be restarting, with the only copies of cold keys.
+const ABSENT_HOME: Duration = Duration::from_secs(15);
 
 /// The driver of changes of the members.
 pub struct Handovers {
@@ -240,19 +242,24 @@ impl Handovers {
     }
 
     /// Whether an old owner is still handing values to their new homes (`second_copies/heirs.rs`). No quorum depends on those, so the
-    /// change goes on without an owner that is down, or gets no further.
+    /// change goes on without an owner that stays down, or gets no further.
     async fn awaits_values(&self, view: &ClusterView, watch: &mut Watch) -> bool {
         let Some(handover) = watch.record.handover().filter(|_| self.replicas.local.cluster_evicts()) else {
             return false;
         };
-        let rows = watch.record.table().rows().zip(handover.table.rows());
-        let mut owners =
-            BTreeSet::from_iter(rows.filter(|(old, new)| old != new).flat_map(|it| it.0).copied());
+        let rows = || watch.record.table().rows().zip(handover.table.rows());
         // By gossip alone: one that only this node cannot reach may well reach its heirs.
-        owners.retain(|owner| view.nodes().get(&view.member(*owner).node_id).is_some_and(|it| it.live));
+        let lives = |owner: &u16| view.nodes().get(&view.member(*owner).node_id).is_some_and(|it| it.live);
+        let staying = BTreeSet::from_iter(handover.table.places());
+        let is_absent_home = |(old, new): (&[u16], &[u16])| {
+            old.first().is_some_and(|home| !lives(home) && staying.contains(home) && !new.contains(home))
+        };
+        let mut awaits = watch.since.elapsed() < ABSENT_HOME && rows().any(is_absent_home);
+        let mut owners =
+            BTreeSet::from_iter(rows().filter(|(old, new)| old != new).flat_map(|it| it.0).copied());
+        owners.retain(lives);
         let call = GetBequest { change: handover.began };
         let ask = |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), ANSWER);
-        let mut awaits = false;
         for (owner, reply) in owners.iter().zip(join_all(Vec::from_iter(owners.iter().map(ask))).await) {
             let progress = match reply {
                 Ok(None) | Err(PeerError::UnknownCall) => continue,

@@ -202,6 +202,10 @@ async fn hand_over(
     vnodes: &[Vnode],
 ) -> usize {
     let Replicas { local, peers } = replicas;
+    // A call would wait out its timeout, and hold up the change for longer than `REACH`.
+    if !replicas.can_ask(view, heir) {
+        return 0;
+    }
     let send = |keys: Vec<(HashedKey, u64)>| async move {
         let mut fences = Vec::from_iter(keys.iter().map(|((vnode, _), fence)| (*vnode, *fence)));
         fences.dedup();
