@@ -38,6 +38,8 @@ pub(crate) struct Agreement {
     /// It has gaps from before its start that a policy which evicts has left.
     had_evicted: AtomicBool,
     pub(crate) roles: Roles,
+    /// The roles while no owner is absent.
+    pub(crate) lasting_roles: Roles,
     pub(crate) evicted_quorums: EvictedQuorums,
     pub(crate) reports: CopyReports,
 }
@@ -58,6 +60,7 @@ impl Agreement {
             has_gaps,
             had_evicted: false.into(),
             roles: Roles::new(vnodes),
+            lasting_roles: Roles::new(vnodes),
             evicted_quorums: EvictedQuorums::new(shard_bits),
             reports: CopyReports::default(),
         }

@@ -35,12 +35,21 @@ pub(crate) fn without_cold_keys(view: &ClusterView, vnode: Vnode) -> Owners {
 /// The role of `member` in `vnode`. It prepares for its role while it rebuilds, and before a change of members ends. It stands
 /// in for no owner that is `unknown`: right after a start gossip believes no other member.
 pub(crate) fn role(view: &ClusterView, vnode: Vnode, member: u16, unknown: &[u16]) -> Role {
+    // It stands in for nobody while it is not ready. It would fill up with their cold keys in the place of its own.
+    let counts = |it: &u16| !serves(view, member) || will_serve(view, vnode, *it) || unknown.contains(it);
+    role_among(view, vnode, member, counts)
+}
+
+/// The [`role`] of `member` once no owner is absent.
+pub(crate) fn lasting_role(view: &ClusterView, vnode: Vnode, member: u16) -> Role {
+    role_among(view, vnode, member, |_| true)
+}
+
+fn role_among(view: &ClusterView, vnode: Vnode, member: u16, counts: impl Fn(&u16) -> bool) -> Role {
     let handover = view.record().and_then(|record| record.handover());
     let rows = std::iter::once(view.owners(vnode)).chain(handover.map(|it| it.table.row(vnode)));
     let roles = rows.filter_map(|row| {
-        // It stands in for nobody while it is not ready. It would fill up with their cold keys in the place of its own.
-        let candidates = (row.iter().copied())
-            .filter(|it| !serves(view, member) || will_serve(view, vnode, *it) || unknown.contains(it));
+        let candidates = row.iter().copied().filter(&counts);
         keepers(view, candidates).zip([Role::Home, Role::Partner]).find(|(keeper, _)| *keeper == member)
     });
     roles.map(|(_, role)| role).min().unwrap_or(Role::Other)

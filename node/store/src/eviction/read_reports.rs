@@ -26,7 +26,13 @@ impl Store {
     /// Tells the store that its keys have other owners too, and its role in each vnode. It does
     /// nothing unless the policy evicts by use.
     pub fn share_keys(&self, role: impl Fn(Vnode) -> Role) {
+        self.share_keys_as_stand_in(&role, &role);
+    }
+
+    /// [Shares its keys](Self::share_keys) while it may stand in for absent owners. It has the `lasting` roles once those are back.
+    pub fn share_keys_as_stand_in(&self, role: impl Fn(Vnode) -> Role, lasting: impl Fn(Vnode) -> Role) {
         let Some(lists) = self.layout.policy.copy_lists() else { return };
+        self.agreement.lasting_roles.set(lasting);
         self.agreement.roles.set(role);
         self.shares_keys
             .get_or_init(|| self.shards.lock_each().for_each(|mut shard| shard.share_keys(lists)));

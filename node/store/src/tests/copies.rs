@@ -140,6 +140,25 @@ fn an_owner_that_becomes_the_home_keeps_what_were_its_extra_copies() {
 }
 
 #[test]
+fn a_stand_in_evicts_its_extra_copies_before_other_values() {
+    for (policy, store) in each_by_use() {
+        let (extra, own) = (keys("extra", 2 * VALUES), keys("own", VALUES / 3));
+        write(&store, HERE, &own);
+        write(&store, THERE, &extra);
+        let lasting = |vnode| if vnode == HERE { Role::Home } else { Role::Other };
+        store.share_keys_as_stand_in(|_| Role::Home, lasting);
+        let (new, held) = (keys("new", VALUES / 3), count_held(&store, THERE, &extra));
+        write(&store, THERE, &new);
+        assert!(count_held(&store, THERE, &extra) < held, "{policy}");
+        assert_eq!(
+            count_held(&store, HERE, &own) + count_held(&store, THERE, &new),
+            own.len() + new.len(),
+            "{policy}"
+        );
+    }
+}
+
+#[test]
 fn the_role_and_the_level_of_the_last_change_decide_which_copies_stay() {
     let text = |text: &'static str| Value::new(text).unwrap();
     let set = |second| value(second, LATER, "a");

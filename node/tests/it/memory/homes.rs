@@ -136,6 +136,30 @@ async fn a_join_makes_no_full_member_evict() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_waits_for_a_home_that_restarts() {
+    let mut cluster = start(4, 1).await;
+    let keys = leave_one_copy(&cluster, |_| 0).await;
+    cluster.stop_node(2).await;
+    let is_missed = async || cluster.node(0).local().cluster.view().living().len() == 3;
+    eventually("it counts as down", is_missed).await;
+    let newcomer = cluster.nodes[4].config.listen.grpc.to_string();
+    let restart = async {
+        eventually("the newcomer has copied values", async || held(&cluster, 4, "page:") > 0).await;
+        cluster.start_node(2).await;
+    };
+    let (said, ()) = tokio::join!(async { run(&["join", "--node", &newcomer], b"").await }, restart);
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+    wait_changed(&cluster).await;
+    let mut disowned = 0;
+    for (key, holder, _) in &keys {
+        let owners = owners(&cluster, key).1;
+        assert!(holds(&cluster, owners[0], key), "{key:?} is not on its home");
+        disowned += usize::from(*holder == 2 && !owners.contains(holder));
+    }
+    assert!(disowned > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leave_keeps_all_keys() {
     keeps_all_keys(&start(4, 0).await, 3, "leave").await;
 }

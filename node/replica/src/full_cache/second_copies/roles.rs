@@ -28,7 +28,10 @@ async fn follow_views(
         };
         let unknown = unknown_members(replicas, &view);
         if let Some(me) = view.my_index().filter(|_| view.members().len() > 1 || local.store.has_regions()) {
-            local.store.share_keys(|vnode| homes::role(&view, vnode, me, &unknown).min(least));
+            local.store.share_keys_as_stand_in(
+                |vnode| homes::role(&view, vnode, me, &unknown).min(least),
+                |vnode| homes::lasting_role(&view, vnode, me).min(least),
+            );
         }
         tokio::select! {
             biased;

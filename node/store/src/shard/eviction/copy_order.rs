@@ -119,13 +119,14 @@ impl Shard {
         }
     }
 
-    /// Whether the value stands among the extra copies, and the role of this owner still does not keep it.
+    /// Whether the value stands among the extra copies, and the role of this owner still does not keep it. Standing in does not count: the
+    /// absent owner may return with its copy, and this one would have evicted its own keys instead.
     #[inline]
     pub(super) fn is_extra_copy(&self, at: Loc) -> bool {
         self.copies.as_ref().is_some_and(|copies| self.entries.list(at) == copies.lists.extra)
             && !self
                 .agreement
-                .roles
+                .lasting_roles
                 .of(self.entries.vnode(at))
                 .keeps(record::is_quorum(self.entries.head(at)))
     }
