@@ -191,11 +191,11 @@ impl Model for World {
     fn fingerprint(&self, state: &State) -> u64 {
         // Owners differ only in what they hold and hear.
         let mut owners: [_; OWNERS] = std::array::from_fn(|owner| {
-            hash(&(state.held[owner], state.writes.map(|write| write.map(|it| it.messages[owner]))))
+            hash((state.held[owner], state.writes.map(|write| write.map(|it| it.messages[owner]))))
         });
         owners.sort_unstable();
         let writes = state.writes.map(|write| write.map(|it| Write { messages: Default::default(), ..it }));
-        hash(&(owners, state.now, state.acknowledged, writes))
+        hash((owners, state.now, state.acknowledged, writes))
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
