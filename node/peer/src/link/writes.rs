@@ -97,7 +97,7 @@ impl PendingWrites {
         })
     }
 
-    /// Waits for the writes that are pending now, even if an earlier wait has given up on them. Each ends by its timeout.
+    /// Waits for the writes that are pending now, even if an earlier wait has given up on them.
     pub async fn ended(&self) {
         self.reach(self.begun.load(SeqCst)).await;
     }
