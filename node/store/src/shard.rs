@@ -258,10 +258,16 @@ impl Shard {
         self.agreement.digests.prefetch(place.vnode);
         self.agreement.marks.prefetch(place.vnode);
         self.entries.note_time(now);
-        let found = self.find(place, now);
+        // A value in doubt bars a late copy as its eviction record would. It stays, because another owner may yet vouch for it.
+        let hidden = self
+            .hidden(place.vnode, place.hash)
+            .filter(|at| cause != Cause::Rebuild && entry.rank() <= self.entries.rank(*at));
+        let found = if hidden.is_none() { self.find(place, now) } else { None };
         let was_live = found.is_some_and(|at| self.is_live(at));
-        let eviction_record =
-            if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
+        let eviction_record = match found {
+            None => hidden.or_else(|| self.find_eviction_record(place.vnode, place.hash)),
+            Some(_) => None,
+        };
         let known = found.or(eviction_record);
         self.refetches.cancel(place.hash);
         let is_late =

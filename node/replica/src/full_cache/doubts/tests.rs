@@ -3,18 +3,24 @@
 use crate::testing::{NOW, TestReplica, doubt_about, put_value};
 use shoal_node_base::limits;
 use shoal_peer::message::DoubtPage;
-use shoal_proto::types::{Key, Tag, Vnode};
+use shoal_proto::types::{Cause, Entry, Key, Tag, Value, Vnode};
 
 fn shows(node: &TestReplica, vnode: Vnode, key: &Key) -> bool {
     node.replicas().local.store.peek(vnode, key, NOW).is_some()
 }
 
 #[tokio::test]
-async fn a_read_does_not_evict_a_value_in_doubt() {
+async fn neither_a_read_nor_a_late_copy_evicts_a_value_in_doubt() {
     let nodes = TestReplica::cluster(3, 3).await;
     let (local, me) = (&nodes[0].replicas().local, nodes[0].id());
     let ((key, vnode), doubt) = (put_value(local, "page"), doubt_about(local, me, "*"));
+    let (view, copy) = (local.cluster.view(), local.store.peek(vnode, &key, NOW).unwrap());
+    let older = Entry::live(Tag::FIRST, 0, None, Value::new("older").unwrap());
     local.keep_doubts(me, doubt.clone());
+    for entry in [copy, older] {
+        local.write(&view, vnode, &key, entry, Cause::Hint, local.now()).unwrap();
+    }
+    assert_eq!(local.store.evicted_in_doubt(), 0);
     assert!(!shows(&nodes[0], vnode, &key));
     local.end_doubts(me, &doubt);
     assert!(shows(&nodes[0], vnode, &key));
