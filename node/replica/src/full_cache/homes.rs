@@ -55,35 +55,50 @@ fn role_among(view: &ClusterView, vnode: Vnode, member: u16, counts: impl Fn(&u1
     roles.map(|(_, role)| role).min().unwrap_or(Role::Other)
 }
 
-/// The home and its partner after the change of members, while the old owners are read.
-fn next_keepers(view: &ClusterView, vnode: Vnode) -> Option<(&[u16], Owners)> {
+/// The owners of `vnode` after the change of members, while the old ones are read.
+fn next_owners(view: &ClusterView, vnode: Vnode) -> Option<&[u16]> {
     let record = view.record().filter(|record| record.phase() == Phase::WriteBothReadOld)?;
-    let row = record.handover()?.table.row(vnode);
-    Some((row, keepers(view, row.iter().copied().filter(|it| will_serve(view, vnode, *it))).collect()))
+    Some(record.handover()?.table.row(vnode))
+}
+
+/// The home among the [`next_owners`].
+pub(crate) fn next_home(view: &ClusterView, vnode: Vnode) -> Option<u16> {
+    home_by_gossip(view, vnode, next_owners(view, vnode)?)
+}
+
+/// The home in a `row` of `vnode`. One that only this node cannot reach is still the home for all others.
+fn home_by_gossip(view: &ClusterView, vnode: Vnode, row: &[u16]) -> Option<u16> {
+    let lives = |owner: u16| view.nodes().get(&view.member(owner).node_id).is_some_and(|it| it.live);
+    row.iter().copied().find(|owner| {
+        Some(*owner) == view.my_index()
+            || !view.owners(vnode).contains(owner)
+            || (lives(*owner) && view.is_ready(*owner))
+    })
 }
 
 /// The heir of this node, an owner of `vnode`, while the old owners are read.
 ///
 /// Any owner may be alone with a value, so a new home inherits from all, and one that stays the home from those that go.
 pub(crate) fn heir(view: &ClusterView, vnode: Vnode) -> Option<u16> {
-    let ((row, next), me) = (next_keepers(view, vnode)?, view.my_index()?);
-    next.first()
-        .copied()
-        .filter(|next| *next != me && (home(view, vnode) != Some(*next) || !row.contains(&me)))
+    let (row, me) = (next_owners(view, vnode)?, view.my_index()?);
+    let home = home_by_gossip(view, vnode, view.owners(vnode));
+    next_home(view, vnode).filter(|next| *next != me && (home != Some(*next) || !row.contains(&me)))
 }
 
 /// Whether this node is the home of `vnode` both before and after a change of its owners.
 pub(crate) fn stays_home(view: &ClusterView, vnode: Vnode) -> bool {
-    let next = next_keepers(view, vnode).filter(|_| view.is_changing(vnode));
-    next.is_some_and(|(_, next)| next.first().copied() == view.my_index())
-        && home(view, vnode) == view.my_index()
+    view.is_changing(vnode) && [next_home(view, vnode), home(view, vnode)] == [view.my_index(); 2]
 }
 
-/// The partner that a change of members is going to give this node as the home of `vnode`, unless that keeps its values already.
+/// The partner that the present change of members gives this node as the home of `vnode`, unless that keeps its values already.
+///
+/// It goes by the tables alone. A newcomer may not yet know who is alive, and it gets no second chance to note this.
 pub(crate) fn new_partner(view: &ClusterView, vnode: Vnode) -> Option<u16> {
-    let [home, partner] = next_keepers(view, vnode)?.1[..] else { return None };
-    let is_new = || keepers(view, serving(view, vnode)).all(|old| old != partner);
-    (Some(home) == view.my_index() && is_new()).then_some(partner)
+    let (read, other) = (view.owners(vnode), view.record()?.handover()?.table.row(vnode));
+    let (old, new) = if next_owners(view, vnode).is_some() { (read, other) } else { (other, read) };
+    let [old, new] = [old, new].map(|row| Owners::from_iter(keepers(view, row.iter().copied())));
+    let [home, partner] = new[..] else { return None };
+    (Some(home) == view.my_index() && !old.contains(&partner)).then_some(partner)
 }
 
 /// The partner of this node.
@@ -119,7 +134,7 @@ fn serves(view: &ClusterView, owner: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_membership::Cluster;
+    use shoal_membership::{Cluster, NodeInfo};
     use shoal_node_base::testing::{cluster_of, node_id};
     use shoal_proto::types::{Handover, OwnerTable, RingRecord};
 
@@ -148,7 +163,11 @@ mod tests {
             (&[1, 0, 2], &[0, 1, 2], None),
             (&[1, 0, 2], &[1, 3, 0], None),
         ] {
-            assert_eq!(heir(&changing(old, new).view(), Vnode(0)), expected, "{old:?} to {new:?}");
+            let cluster = changing(old, new);
+            for unreached in 1..5 {
+                assert_eq!(heir(&cluster.view(), Vnode(0)), expected, "{old:?} to {new:?}");
+                cluster.observe_reachable(&node_id(unreached), false);
+            }
         }
     }
 
@@ -161,7 +180,11 @@ mod tests {
             (&[1, 2, 3], &[0, 1, 3], None),
             (&[1, 0, 2], &[1, 2, 0], None),
         ] {
-            assert_eq!(new_partner(&changing(old, new).view(), Vnode(0)), expected, "{old:?} to {new:?}");
+            let cluster = changing(old, new);
+            for unreached in 1..4 {
+                assert_eq!(new_partner(&cluster.view(), Vnode(0)), expected, "{old:?} to {new:?}");
+                cluster.observe_reachable(&node_id(unreached), false);
+            }
         }
     }
 
@@ -184,7 +207,8 @@ mod tests {
     #[test]
     fn the_stand_in_for_a_dead_home_hands_over_to_the_next_one() {
         let cluster = changing(&[1, 0, 2], &[1, 2, 3]);
-        cluster.observe_reachable(&node_id(1), false);
+        let nodes = cluster.view().nodes().clone().into_values();
+        cluster.observe_nodes(nodes.map(|it| NodeInfo { live: it.node_id != node_id(1), ..it }));
         assert_eq!(heir(&cluster.view(), Vnode(0)), Some(2));
     }
 

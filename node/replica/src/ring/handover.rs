@@ -255,8 +255,10 @@ impl Handovers {
             old.first().is_some_and(|home| !lives(home) && staying.contains(home) && !new.contains(home))
         };
         let mut awaits = watch.since.elapsed() < ABSENT_HOME && rows().any(is_absent_home);
+        // A new home has to note what it owes its partner.
+        let changed = rows().filter(|(old, new)| old != new);
         let mut owners =
-            BTreeSet::from_iter(rows().filter(|(old, new)| old != new).flat_map(|it| it.0).copied());
+            BTreeSet::from_iter(changed.flat_map(|(old, new)| old.iter().chain(new.first())).copied());
         owners.retain(lives);
         let call = GetBequest { change: handover.began };
         let ask = |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), ANSWER);

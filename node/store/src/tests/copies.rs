@@ -110,6 +110,18 @@ fn of_the_extra_copies_that_a_rebuild_brings_those_stay_that_were_read_on_their_
 }
 
 #[test]
+fn extra_copies_that_a_full_owner_refetches_stay_until_it_has_passed_them_on() {
+    let (store, page) = (sharing(MemoryPolicy::AllKeys(EvictionPolicy::WTinyLfu)), keys("page", 50));
+    write(&store, THERE, &keys("flood", 2 * VALUES));
+    for key in &page {
+        let refetch = store.begin_refetch(THERE, store.hash(key)).unwrap();
+        assert!(refetch.finish(key, &value(1, LATER, vec![0; 400]), None, NOW));
+    }
+    store.check();
+    assert_eq!(count_held(&store, THERE, &page), page.len());
+}
+
+#[test]
 fn what_an_owner_has_handed_to_the_next_home_goes_before_its_own_values() {
     for (policy, store) in each_by_use() {
         let (own, handed) = (keys("own", VALUES / 4), keys("handed", VALUES / 2));

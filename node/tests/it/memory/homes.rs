@@ -93,6 +93,27 @@ async fn a_join_keeps_all_keys() {
     keeps_all_keys(&start(3, 1).await, 3, "join").await;
 }
 
+/// No link stands between these two nodes.
+fn break_link(cluster: &TestCluster, one: usize, other: usize) {
+    for (end, other) in [(one, other), (other, one)] {
+        cluster.node(end).unplug([cluster.nodes[other].config.node_id.clone()].into());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_keeps_the_keys_of_a_member_that_cannot_reach_the_newcomer() {
+    let cluster = start(4, 1).await;
+    break_link(&cluster, 1, 4);
+    keeps_all_keys(&cluster, 4, "join").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fewer_copies_keep_the_keys_of_an_owner_that_cannot_reach_their_home() {
+    let cluster = start(4, 0).await;
+    break_link(&cluster, 1, 3);
+    keeps_all_keys(&cluster, 0, "replicas 2").await;
+}
+
 async fn join_until_safe(cluster: &TestCluster) {
     let said = run(&["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()], b"").await;
     assert_eq!(said.code, Some(0), "{}", said.stderr);

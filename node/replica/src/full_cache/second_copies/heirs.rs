@@ -9,6 +9,8 @@
 //! This node names its keys, and the heir [refetches](crate) those that it lacks. So an heir that has evicted nothing costs
 //! only a list of hashes. Afterwards the values are extra copies here, or they would compete with those that this node is to keep.
 //!
+//! If the link to a new home is broken, another old owner fetches the values and passes them on, a page at a time.
+//!
 //! A home that stays has evicted the values that it lacks. It takes them only if it has room, or it would evict better ones for them.
 //!
 //! **Rejected:** rebuilding the vnode on an owner that stays. It would stop voting meanwhile, although it has lost nothing. Handing
@@ -29,18 +31,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-use tokio::{
-    task::yield_now,
-    time::{Instant, sleep},
-};
+use tokio::{task::yield_now, time::sleep};
 
 /// How long an heir has to fetch the keys of one message.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before it tries again. A new owner takes no keys of a vnode until it has rebuilt that.
 const RETRY: Duration = Duration::from_millis(200);
-
-/// A change of members waits so long for an heir that this node cannot reach. A broken link must not hold it up until it is given up.
-const REACH: Duration = Duration::from_secs(10);
 
 /// What this node has to hand over.
 #[derive(Default)]
@@ -55,8 +51,6 @@ struct Duties {
     partners: BTreeMap<Vnode, NodeId>,
     /// Those in which this node may have lost a role, until their values are demoted.
     handed: BTreeSet<Vnode>,
-    /// Since when each heir has been out of reach.
-    unreached: BTreeMap<u16, Instant>,
 }
 
 impl Duties {
@@ -112,7 +106,9 @@ impl Duties {
     /// The new partner in `vnode` that is to take its values now.
     fn partner(&self, view: &ClusterView, vnode: Vnode) -> Option<u16> {
         let owed = self.partners.get(&vnode).filter(|_| homes::home(view, vnode) == view.my_index())?;
-        let has_room = view.record().is_some_and(|record| record.phase() != Phase::WriteBothReadNew);
+        // An earlier change may have left this duty.
+        let has_room = view.record().is_some_and(|record| record.phase() != Phase::WriteBothReadNew)
+            && homes::new_partner(view, vnode).is_none();
         homes::own_partner(view, vnode).filter(|it| has_room && view.member(*it).node_id == *owed)
     }
 
@@ -130,19 +126,6 @@ impl Duties {
         began.is_none_or(|began| store.changed_at(vnode, hash) >= Some(*began))
     }
 
-    /// Whether a change has to wait for one of these `heirs`.
-    fn awaits(
-        &mut self,
-        heirs: impl Iterator<Item = u16>,
-        reaches: impl Fn(u16) -> bool,
-        now: Instant,
-    ) -> bool {
-        let (reached, unreached): (Vec<_>, Vec<_>) = heirs.partition(|heir| reaches(*heir));
-        let since = |heir| (heir, self.unreached.get(&heir).copied().unwrap_or(now));
-        self.unreached = unreached.into_iter().map(since).collect();
-        !reached.is_empty() || self.unreached.values().any(|since| now < *since + REACH)
-    }
-
     fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
         if self.partner(view, vnode) == Some(heir) {
             self.partners.remove(&vnode);
@@ -156,23 +139,28 @@ impl Duties {
 
 pub(super) async fn follow(replicas: &Replicas) {
     let (local, mut duties) = (&replicas.local, Duties::default());
-    while !local.cluster_evicts() {
-        // A change of members may be what fills the cache.
-        let view = local.cluster.view();
-        match view.record().and_then(|record| record.handover()) {
-            Some(_) => duties.follow_change(&view),
-            None => duties = Duties::default(),
-        }
-        replicas.peers.cores.ticks.next(IDLE).await;
-    }
     let mut views = local.cluster.subscribe();
+    // A change of members may be what fills the cache, and a newcomer may hear of evictions only afterwards.
+    while !local.cluster_evicts() {
+        let view = views.borrow_and_update().clone();
+        duties.follow_change(&view);
+        tokio::select! {
+            biased;
+            Ok(()) = views.changed() => {}
+            () = replicas.peers.cores.ticks.next(IDLE) => {}
+        }
+    }
     loop {
         let view = views.borrow_and_update().clone();
         // What this node rebuilds, other owners have.
         let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready, local.now());
-        let awaits = duties.awaits(due.keys().copied(), |heir| replicas.can_ask(&view, heir), Instant::now());
         let owes_partner = duties.owes_partner(&view);
-        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), !awaits, owes_partner);
+        local.vnodes.standing.lock().bequest.begin(
+            duties.change,
+            duties.taken.len(),
+            due.is_empty(),
+            owes_partner,
+        );
         // Until a change ends, this node keeps its old role too. Afterwards it needs the room for its new one.
         if duties.change == 0 {
             for vnode in std::mem::take(&mut duties.handed) {
@@ -201,18 +189,38 @@ async fn hand_over(
     heir: u16,
     vnodes: &[Vnode],
 ) -> usize {
-    let Replicas { local, peers } = replicas;
-    // A call would wait out its timeout, and hold up the change for longer than `REACH`.
-    if !replicas.can_ask(view, heir) {
-        return 0;
+    if replicas.can_ask(view, heir) {
+        return send_values(replicas, view, duties, (heir, heir), vnodes).await;
     }
+    'vnodes: for (taken, vnode) in vnodes.iter().enumerate() {
+        if homes::heir(view, *vnode) == Some(heir) {
+            // The last owner holds the values as extra copies, so it evicts no others for them.
+            for via in Vec::from_iter(homes::others_serving(view, *vnode)).into_iter().rev() {
+                if via != heir && send_values(replicas, view, duties, (heir, via), &[*vnode]).await == 1 {
+                    continue 'vnodes;
+                }
+            }
+        }
+        return taken;
+    }
+    vnodes.len()
+}
+
+/// Names the values for `heir` to the owner `via`. Returns how many of `vnodes` that has taken.
+async fn send_values(
+    Replicas { local, peers }: &Replicas,
+    view: &ClusterView,
+    duties: &Duties,
+    (heir, via): (u16, u16),
+    vnodes: &[Vnode],
+) -> usize {
     let send = |keys: Vec<(HashedKey, u64)>| async move {
         let mut fences = Vec::from_iter(keys.iter().map(|((vnode, _), fence)| (*vnode, *fence)));
         fences.dedup();
         // To the heir, a value that this node has refused looks like one that it has evicted.
         let serves = || fences.iter().all(|(vnode, fence)| local.refetches_under(*vnode, *fence));
         let is_taken = serves()
-            && peers.ask(&view.member(heir).node_id, HandOverValues { keys }, TIMEOUT).await?
+            && peers.ask(&view.member(via).node_id, HandOverValues { keys }, TIMEOUT).await?
             && serves();
         if is_taken {
             sometimes("values handed to their heir");
@@ -241,14 +249,6 @@ async fn demote(store: &Store, vnode: Vnode) {
 mod tests {
     use super::*;
     use shoal_node_base::testing::{cluster_of, node_id};
-
-    #[test]
-    fn a_change_waits_only_for_a_while_for_an_heir_beyond_a_broken_link() {
-        let (mut duties, now) = (Duties::default(), Instant::now());
-        let mut awaits = |heirs: &[u16], at| duties.awaits(heirs.iter().copied(), |heir| heir == 1, at);
-        assert!(awaits(&[2], now) && awaits(&[2], now + REACH / 2) && awaits(&[1, 2], now + REACH));
-        assert!(!awaits(&[2], now + REACH) && !awaits(&[], now + REACH));
-    }
 
     #[test]
     fn a_stand_in_hands_a_vnode_back_once_its_home_serves_again() {

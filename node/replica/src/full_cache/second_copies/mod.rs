@@ -3,7 +3,7 @@
 //! ```text
 //! hits -> the store marks a key as popular -> reports: to its partner -> popular: keep it, or refetch it
 //! an owner goes or comes                   -> handover: all popular keys of its vnodes, the same way
-//! another owner is to be the home          -> heirs: all values of its vnodes
+//! another owner is to be the home          -> heirs: all values of its vnodes -> inherit: refetch them
 //! ```
 //!
 //! `full_cache/homes.rs` chooses homes and partners, and `roles` tells them to the store. Other regions get the reports too. None of this
@@ -12,6 +12,7 @@
 pub(super) mod bequest;
 mod evictions;
 mod heirs;
+mod inherit;
 mod owner_changes;
 pub(crate) mod popular;
 mod refetch;

@@ -6,10 +6,8 @@
 
 use crate::{
     LocalReplica, Nearby, Need, Replicas,
-    full_cache::homes,
     local::{batch::admits, owns},
 };
-use futures::future::join_all;
 use shoal_membership::{
     ClusterView,
     hooks::{sometimes, stall},
@@ -21,7 +19,7 @@ use shoal_peer::{
 };
 use shoal_proto::types::{NodeId, Tag, Trust, Vnode, WriterId};
 use shoal_store::{self, Held, Loads};
-use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::Instant;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,41 +30,10 @@ pub(super) struct Page {
     pub(super) answered: usize,
     pub(super) bytes: usize,
     /// It has refused a value that it may take later, as when the source has yet to finish a pass of anti-entropy.
-    may_repeat: bool,
+    pub(super) may_repeat: bool,
 }
 
 impl Replicas {
-    /// Answers [`HandOverValues`](shoal_peer::message::HandOverValues). The caller waits, which bounds the work.
-    pub(crate) async fn inherit(&self, source: &NodeId, keys: Vec<(HashedKey, u64)>) -> bool {
-        let mut fences = Vec::from_iter(keys.iter().map(|((vnode, _), fence)| (*vnode, *fence)));
-        fences.dedup();
-        let takes_part = || fences.iter().all(|(vnode, fence)| self.local.refetches_under(*vnode, *fence));
-        if !takes_part() {
-            return false;
-        }
-        // The source may have further keys for this home.
-        self.local.vnodes.misses.doubt();
-        let (view, store) = (self.local.cluster.view(), &self.local.store);
-        let is_wanted = |(vnode, hash): &HashedKey| {
-            !store.holds(*vnode, *hash) && (!homes::stays_home(&view, *vnode) || store.has_room_at(*hash))
-        };
-        let mut lacking = &Vec::from_iter(keys.into_iter().map(|(key, _)| key).filter(is_wanted))[..];
-        // A new owner keeps no doubts from before the change.
-        let vnodes =
-            BTreeSet::from_iter(lacking.iter().map(|it| it.0).filter(|vnode| !view.is_owner(*vnode)));
-        let forwarded =
-            Vec::from_iter(vnodes.into_iter().map(|vnode| self.forward_all_doubts(source, vnode)));
-        if join_all(forwarded).await.contains(&None) {
-            return false;
-        }
-        while !lacking.is_empty()
-            && let Some(page) = self.refetch(source, lacking).await.filter(|page| !page.may_repeat)
-        {
-            lacking = &lacking[page.answered..];
-        }
-        lacking.is_empty() && takes_part()
-    }
-
     /// Refetches a page of `keys` from `source`. `None` without an answer.
     pub(super) async fn refetch(&self, source: &NodeId, keys: &[HashedKey]) -> Option<Page> {
         let (local, keys) = (&self.local, &keys[..keys.len().min(limits::REFETCH_KEYS)]);
