@@ -202,7 +202,7 @@ impl Peers {
     /// Waits, at most for `timeout`, while so many peers owe answers that a write may have reached no other owner. A write that times out
     /// becomes a hint.
     #[doc(hidden)]
-    pub async fn await_second_copies(&self, timeout: Duration) {
+    pub async fn await_unshared_writes(&self, timeout: Duration) {
         let other_owners = self.cluster.view().record().map_or(0, |it| it.table().replicas() - 1).max(1);
         let ended = |peer: &Peer| {
             let writes = Vec::from_iter(peer.links.all().map(|link| link.writes().clone()));

@@ -246,7 +246,7 @@ impl RunningNode {
         if let Some(answered) = self.core.coordinator.await_writes() {
             answered.await;
         }
-        self.core.replicas.peers.await_second_copies(limits::DRAIN).await;
+        self.core.replicas.peers.await_unshared_writes(limits::DRAIN).await;
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.
         self.core.shutdown.cancel();

@@ -38,6 +38,23 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before it tries again. A new owner takes no keys of a vnode until it has rebuilt that.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// Which values of a vnode an heir gets.
+enum Share {
+    All,
+    OfQuorums,
+    Since(UnixMillis),
+}
+
+impl Share {
+    fn covers(&self, store: &Store, (vnode, hash): HashedKey) -> bool {
+        match self {
+            Self::All => true,
+            Self::OfQuorums => store.holds_value_of_quorum(vnode, hash),
+            Self::Since(began) => store.changed_at(vnode, hash) >= Some(*began),
+        }
+    }
+}
+
 /// What this node has to hand over.
 #[derive(Default)]
 struct Duties {
@@ -117,13 +134,15 @@ impl Duties {
         self.partners.keys().any(|vnode| self.change != 0 || self.partner(view, *vnode).is_some())
     }
 
-    /// Whether the `heir` gets the value with this hash. A change of members takes all to the home.
-    fn covers(&self, view: &ClusterView, store: &Store, heir: u16, (vnode, hash): HashedKey) -> bool {
+    /// What the `heir` gets of `vnode`. A change of members takes all to the home.
+    fn share(&self, view: &ClusterView, vnode: Vnode, heir: u16) -> Share {
         if self.partner(view, vnode) == Some(heir) && homes::heir(view, vnode) != Some(heir) {
-            return store.holds_value_of_quorum(vnode, hash);
+            return Share::OfQuorums;
         }
-        let began = self.stood_in.get(&vnode).filter(|_| self.change == 0);
-        began.is_none_or(|began| store.changed_at(vnode, hash) >= Some(*began))
+        self.stood_in
+            .get(&vnode)
+            .filter(|_| self.change == 0)
+            .map_or(Share::All, |began| Share::Since(*began))
     }
 
     fn note_taken(&mut self, view: &ClusterView, vnode: Vnode, heir: u16) {
@@ -228,7 +247,8 @@ async fn send_values(
         }
         Ok(is_taken)
     };
-    let picks = |key| duties.covers(view, &local.store, heir, key).then(|| (key, fence(view, key.0)));
+    let shares = BTreeMap::from_iter(vnodes.iter().map(|vnode| (*vnode, duties.share(view, *vnode, heir))));
+    let picks = |key: HashedKey| shares[&key.0].covers(&local.store, key).then(|| (key, fence(view, key.0)));
     send_pages(&local.store, vnodes, picks, send).await
 }
 

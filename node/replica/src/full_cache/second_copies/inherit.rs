@@ -20,8 +20,10 @@ impl Replicas {
         // The source may have further keys for this home.
         self.local.vnodes.misses.doubt();
         let (view, store) = (self.local.cluster.view(), &self.local.store);
+        let kept =
+            BTreeSet::from_iter(fences.iter().map(|it| it.0).filter(|it| homes::stays_home(&view, *it)));
         let is_wanted = |((vnode, hash), _): &(HashedKey, u64)| {
-            !store.holds(*vnode, *hash) && (!homes::stays_home(&view, *vnode) || store.has_room_at(*hash))
+            !store.holds(*vnode, *hash) && (!kept.contains(vnode) || store.has_room_at(*hash))
         };
         // Before it fetches any, so that it fetches none for a home that is not ready.
         if !self.pass_on(&view, source, &keys).await {
