@@ -234,6 +234,11 @@ def join(cluster: Cluster, _: list[Node]) -> None:
         cluster.members.append(cluster.subject)
 
 
+def join_without_link(cluster: Cluster, struck: list[Node]) -> None:
+    for step in break_link, join, mend_link:
+        step(cluster, struck)
+
+
 def leave(cluster: Cluster, _: list[Node]) -> None:
     """The node goes on as a gateway."""
     if change_members(cluster, "leave"):
@@ -307,6 +312,7 @@ EVENTS = {
     "rolling-restart": Event(stop, roll, flags=SNAPSHOTS, forgetful=every_other, absent=everybody),
     "rolling-snapshots": Event(stop, roll_by_health, flags=SNAPSHOTS, absent=everybody),
     "join": Event(nothing, join, Trait.ANSWERS, take_hold=add_and_wait),
+    "join-without-link": Event(nothing, join_without_link, Trait.ANSWERS | Trait.SEPARATES, set_up=add_and_wait),
     "leave": Event(nothing, leave, Trait.ANSWERS, further_nodes=1),
     "replace": Event(nothing, replace_first, Trait.ANSWERS, take_hold=add_and_wait),
     "replace-dead": Event(kill, replace_dead, AWAY | Trait.CRASHES, further_nodes=1, forgetful=subject),
