@@ -38,6 +38,11 @@ const EVERY: Duration = Duration::from_secs(1);
 const HURRY: Duration = Duration::from_millis(20);
 /// How often a member is asked in a poll.
 const QUESTIONS: u32 = 3;
+/// A node that starts asks those who know the time so often again. It is busy, so one answer may be off by milliseconds, and a write
+/// with such a time could be repeated above a later deletion.
+const FURTHER_QUESTIONS: u32 = 8;
+/// It spends no more time on those.
+const FURTHER_TIME: Duration = Duration::from_millis(50);
 /// An answer that takes longer says too little.
 const ANSWER: Duration = Duration::from_millis(500);
 /// To who knows nothing yet any is better than none.
@@ -158,8 +163,16 @@ impl Timekeeper {
         readings: &mut Readings,
     ) -> Vec<Reading> {
         let (questions, patience) = if known { (QUESTIONS, ANSWER) } else { (1, FIRST_ANSWER) };
+        let mut knowing = Vec::new();
         for _ in 0..questions {
             for reading in self.ask(view, members, patience).await {
+                knowing.extend(reading.sample.trusted.then_some(reading.sample.member));
+                readings.hear(&view.member(reading.sample.member).node_id, reading);
+            }
+        }
+        let end = Instant::now() + FURTHER_TIME;
+        for _ in (0..FURTHER_QUESTIONS).take_while(|_| !known && Instant::now() < end) {
+            for reading in self.ask(view, &knowing, end.saturating_duration_since(Instant::now())).await {
                 readings.hear(&view.member(reading.sample.member).node_id, reading);
             }
         }
