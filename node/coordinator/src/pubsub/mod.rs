@@ -1,7 +1,7 @@
 //! Carries published messages to the subscribers on every node: at most once, and in the order of their publisher.
 //!
 //! - `outbox` queues messages for peers, `relay` sends them, and `inbox` takes those of peers.
-//! - `announce` tells peers the `interest` of this node, and `audiences` keeps theirs. `promptness` tells whether to ask them.
+//! - `announce` tells peers the `interest` of this node, and `audiences` keeps theirs.
 //! - `events` publishes keyspace events.
 //! - `wake` tells blocked clients when to try again.
 
@@ -11,7 +11,6 @@ mod events;
 mod inbox;
 mod interest;
 mod outbox;
-mod promptness;
 mod relay;
 mod wake;
 
@@ -40,8 +39,8 @@ pub trait Audience: Send + Sync {
     /// Returns how many subscriptions have received `message`. It may run under a lock of the store.
     fn deliver(&self, message: &Message) -> usize;
 
-    /// How many subscriptions on all nodes `message` would reach.
-    fn receivers(&self, _message: &Message) -> u64 {
+    /// How many subscriptions on all nodes `message` would reach, without those on a node that `is_gone`.
+    fn receivers(&self, _message: &Message, _is_gone: &dyn Fn(&NodeId) -> bool) -> u64 {
         0
     }
 
@@ -81,7 +80,6 @@ pub struct Bus {
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
     awaited: Box<wake::Awaited>,
-    promptness: Arc<Mutex<promptness::Promptness>>,
 }
 
 impl fmt::Debug for Bus {
@@ -92,7 +90,9 @@ impl fmt::Debug for Bus {
 
 impl Subscribers for Bus {
     fn receivers(&self, message: &Message) -> u64 {
-        self.audience.get().map_or(0, |audience| audience.receivers(message))
+        // Its clients subscribe elsewhere, and Redisson waits for as many answers as it has counted.
+        let is_gone = |peer: &NodeId| self.peers.seems_gone(peer);
+        self.audience.get().map_or(0, |audience| audience.receivers(message, &is_gone))
     }
 }
 
@@ -117,7 +117,6 @@ impl Bus {
             announced: Mutex::default(),
             audiences: RwLock::default(),
             awaited: Box::default(),
-            promptness: Arc::default(),
         }
     }
 
@@ -165,17 +164,7 @@ impl Bus {
     ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
         let (mut peers, now) = (self.living_peers(), Instant::now());
         peers.retain(|peer| self.audiences.read().may_want(peer, message, now));
-        let (replies, promptness) = (self.ask_each(&peers, call, timeout), self.promptness.clone());
-        async move {
-            let replies = replies.await;
-            promptness.lock().note_answers(now, Instant::now(), timeout);
-            replies
-        }
-    }
-
-    /// Whether they have lately answered [`Self::ask_audience`] at once.
-    pub fn has_prompt_audience(&self) -> bool {
-        self.promptness.lock().holds(Instant::now())
+        self.ask_each(&peers, call, timeout)
     }
 
     fn ask_each<C: Call>(

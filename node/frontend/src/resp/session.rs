@@ -77,8 +77,6 @@ pub(super) struct Session {
     pub(super) transaction: Phase,
     /// It reads from any owner, as it has said.
     pub(super) reads_replicas: bool,
-    /// Its present command is part of a transaction, or another one has arrived behind it.
-    pub(super) is_pipelined: bool,
     /// It has sent `PING`.
     pub(super) has_pinged: bool,
     /// It has sent `INFO replication`.
@@ -169,7 +167,6 @@ impl Session {
             subscriptions: None,
             transaction: Phase::None,
             reads_replicas: false,
-            is_pipelined: false,
             has_pinged: false,
             has_asked_role: false,
             notifications: None,

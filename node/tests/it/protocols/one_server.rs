@@ -94,29 +94,23 @@ async fn the_standalone_port_counts_the_subscribers_of_all_nodes_as_they_come_an
         cluster.start_node(node).await;
     }
     cluster.wait_known().await;
-    let (client, subscriber) = (&mut connect(ports[0]).await, &mut Raw::connect(ports[1]).await);
-    let counts = ["PUBLISH c m", "SPUBLISH s m", "PUBSUB NUMSUB c", "PUBSUB NUMPAT"];
+    let client = &mut connect(ports[0]).await;
+    let await_counts = async |client: &mut _, count: &str| {
+        for line in ["PUBLISH c m", "SPUBLISH s m"] {
+            eventually("the other node has reported", async || ask(client, line).await == count).await;
+        }
+    };
     for change in ["READWRITE", "READONLY", "CLIENT SETNAME cluster_client"] {
         check(client, change, "OK").await;
-        pipeline(subscriber, "SUBSCRIBE c; PSUBSCRIBE other*; SSUBSCRIBE s").await;
-        for (line, count) in counts.into_iter().zip(["1", "1", "[c 1]", "1"]) {
-            check(client, line, count).await;
-        }
-        for message in ["message c m", "smessage s m"] {
-            assert_eq!(reply(subscriber).await, message);
-        }
-        pipeline(subscriber, "UNSUBSCRIBE c; PUNSUBSCRIBE other*; SUNSUBSCRIBE s").await;
-        for (line, count) in counts.into_iter().zip(["0", "0", "[c 0]", "0"]) {
-            check(client, line, count).await;
-        }
+        let mut subscriber = Raw::connect(ports[1]).await;
+        pipeline(&mut subscriber, "SUBSCRIBE c; PSUBSCRIBE other*; SSUBSCRIBE s").await;
+        check(client, "PUBSUB NUMSUB c", "[c 1]").await;
+        check(client, "PUBSUB NUMPAT", "1").await;
+        await_counts(client, "1").await;
+        assert_eq!(reply(&mut subscriber).await, "message c m");
+        drop(subscriber);
+        await_counts(client, "0").await;
     }
-    pipeline(subscriber, "SUBSCRIBE c").await;
-    let publisher = &mut Raw::connect(ports[0]).await;
-    eventually("pipelined messages count it, too", async || {
-        publisher.send(b"PUBLISH c m\r\nPUBLISH c m\r\n").await;
-        [publisher.line().await, publisher.line().await] == [":1"; 2]
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

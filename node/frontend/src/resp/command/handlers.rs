@@ -168,10 +168,10 @@ fn node(
             Async(|f, r, caller| Box::pin(pubsub::describe_cluster(f, r, caller.identity)))
         }
         Handler::PubSub => Local(pubsub::describe_node),
-        Handler::SPublish if pubsub::asks_others(frontend, session) => {
+        Handler::SPublish if pubsub::wants_exact_counts(frontend, session) => {
             Async(|f, r, _| Box::pin(pubsub::publish_counted(f, r, MessageKind::Sharded)))
         }
-        Handler::Publish if pubsub::asks_others(frontend, session) => {
+        Handler::Publish if pubsub::wants_exact_counts(frontend, session) => {
             Async(|f, r, _| Box::pin(pubsub::publish_counted(f, r, MessageKind::Plain)))
         }
         Handler::SPublish => Local(|c, r| pubsub::publish(c, r, MessageKind::Sharded)),

@@ -57,17 +57,8 @@ pub(super) fn counts_cluster(frontend: &RespFrontend, session: &Session) -> bool
     session.mode == Mode::Standalone || wants_exact_counts(frontend, session)
 }
 
-/// Whether `PUBLISH` asks the other nodes for their subscribers. Redisson waits for as many answers as it has counted. In a pipeline,
-/// a round trip for each message would be forty times slower, so the counts that the nodes have reported must do. They also
-/// do beside a slow node, which would hold up all later commands of the connection.
-pub(super) fn asks_others(frontend: &RespFrontend, session: &Session) -> bool {
-    let is_prompt = || frontend.bus.as_ref().is_none_or(|bus| bus.has_prompt_audience());
-    (session.mode == Mode::Standalone && !session.is_pipelined && is_prompt())
-        || wants_exact_counts(frontend, session)
-}
-
-/// A cluster client adds up the counts of all nodes.
-fn wants_exact_counts(frontend: &RespFrontend, session: &Session) -> bool {
+/// Whether `PUBLISH` asks the other nodes for their subscribers. A cluster client adds up the counts of all nodes itself.
+pub(super) fn wants_exact_counts(frontend: &RespFrontend, session: &Session) -> bool {
     (session.is_single_slot || frontend.live.cluster_pubsub())
         && !is_cluster_client(frontend, session)
         && !session.reads_replicas

@@ -71,7 +71,6 @@ impl Connection<'_> {
         let monitors = &self.frontend.log.monitors;
         let shown = (monitors.watch() && command::may_be_shown(&request))
             .then(|| Box::new((monitor::line(now, &self.session, &request), request.clone())));
-        self.session.is_pipelined = !self.input.bytes.is_empty() || self.session.transaction != Phase::None;
         let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
         command::charge(self.frontend, &self.session, &mut prepared);
         if let Some(shown) = shown.filter(|_| !matches!(prepared, Prepared::Refused(_))) {

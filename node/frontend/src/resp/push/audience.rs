@@ -34,11 +34,11 @@ impl Audience for Listeners {
         0
     }
 
-    fn receivers(&self, Message { kind, channel, .. }: &Message) -> u64 {
+    fn receivers(&self, Message { kind, channel, .. }: &Message, is_gone: &dyn Fn(&NodeId) -> bool) -> u64 {
         let kind =
             if *kind == MessageKind::Sharded { Subscription::ShardChannel } else { Subscription::Channel };
         let here = self.subscriptions.receivers(questions::kind(kind), channel) as u64;
-        here + self.elsewhere.receivers(kind, channel, Instant::now())
+        here + self.elsewhere.receivers(kind, channel, is_gone, Instant::now())
     }
 
     fn interest(&self) -> Interest {

@@ -1,5 +1,7 @@
 //! Tells every node how many subscribers the others have. A script cannot ask them while it runs, and libraries stop publishing
-//! or waiting when its `PUBLISH` returns 0.
+//! or waiting when its `PUBLISH` returns 0. The standalone port goes by these counts, too.
+//!
+//! **Rejected:** a round trip for each `PUBLISH` on that port. One slow node held up the publishers of all others.
 //!
 //! **Cost:** one call to each peer for all that has changed since the last, and one a second while this node has subscribers.
 
@@ -168,14 +170,22 @@ impl PeerCounts {
     }
 
     /// How many subscriptions a message on a channel of this kind would reach there.
-    pub(super) fn receivers(&self, kind: Subscription, channel: &Bytes, now: Instant) -> u64 {
+    pub(super) fn receivers(
+        &self,
+        kind: Subscription,
+        channel: &Bytes,
+        is_gone: impl Fn(&NodeId) -> bool,
+        now: Instant,
+    ) -> u64 {
         let named = (kind, channel.clone());
         let count = |Heard { table, patterns, .. }: &Heard| {
             let matched =
                 patterns.iter().filter(|(_, it)| kind == Subscription::Channel && it.is_match(channel));
             matched.map(|(topic, _)| topic).chain([&named]).filter_map(|it| table.counts.get(it)).sum::<u64>()
         };
-        self.0.read().values().filter(|heard| now < heard.until).map(count).sum()
+        let peers = self.0.read();
+        let counts = peers.iter().filter(|(_, heard)| now < heard.until).map(|(peer, it)| (peer, count(it)));
+        counts.filter(|(peer, count)| *count > 0 && !is_gone(peer)).map(|(_, count)| count).sum()
     }
 }
 
@@ -188,11 +198,12 @@ mod tests {
         let (own, there) = (OwnCounts::default(), PeerCounts::default());
         let (peer, now) = (NodeId::new("peer").unwrap(), Instant::now());
         let tell = |next| there.hear(&peer, &own.call_for(&peer, next).unwrap(), now);
-        let count = |now| there.receivers(Subscription::Channel, &"news".into(), now);
+        let count = |now| there.receivers(Subscription::Channel, &"news".into(), |_| false, now);
         own.set(Kind::Channel, b"news", 2);
         own.set(Kind::Pattern, b"n*", 1);
         own.set(Kind::ShardChannel, b"news", 7);
         assert_eq!((tell(0), count(now)), (true, 3));
+        assert_eq!(there.receivers(Subscription::Channel, &"news".into(), |it| *it == peer, now), 0);
         own.set(Kind::Pattern, b"n*", 0);
         assert_eq!((tell(1), count(now), count(now + LEASE)), (true, 2, 0));
         assert!(!tell(3));
