@@ -54,7 +54,7 @@ const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long silent old owners are waited for in phase 2. One that only has a hiccup would go on serving ONE from a copy that gets no
 /// more writes.
 const OLD_OWNERS: Duration = Duration::from_secs(3);
-/// How long a change waits for a home that is down, and would lose its vnode. It may only be restarting, with the only copies of cold keys.
+/// A change waits for a home that would lose its vnode until that has been down for so long. It may only be restarting, with the only copies of cold keys.
 const ABSENT_HOME: Duration = Duration::from_secs(15);
 
 /// The driver of changes of the members.
@@ -251,8 +251,12 @@ impl Handovers {
         // By gossip alone: one that only this node cannot reach may well reach its heirs.
         let lives = |owner: &u16| view.nodes().get(&view.member(*owner).node_id).is_some_and(|it| it.live);
         let staying = BTreeSet::from_iter(handover.table.places());
+        let may_return = |owner: &u16| {
+            staying.contains(owner)
+                && self.replicas.peers.unlinked_for(&view.member(*owner).node_id) < ABSENT_HOME
+        };
         let is_absent_home = |(old, new): (&[u16], &[u16])| {
-            old.first().is_some_and(|home| !lives(home) && staying.contains(home) && !new.contains(home))
+            old.first().is_some_and(|home| !lives(home) && !new.contains(home) && may_return(home))
         };
         let mut awaits = watch.since.elapsed() < ABSENT_HOME && rows().any(is_absent_home);
         // A new home has to note what it owes its partner.

@@ -114,6 +114,18 @@ async fn fewer_copies_keep_the_keys_of_an_owner_that_cannot_reach_their_home() {
     keeps_all_keys(&cluster, 0, "replicas 2").await;
 }
 
+/// The other old owner is the new home, so nobody can pass values on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_beyond_a_broken_link_is_removed_from_two_copies() {
+    let cluster = start(3, 0).await;
+    assert_eq!(shoal(&cluster, "replicas 2").await.code, Some(0));
+    wait_changed(&cluster).await;
+    (0..3).for_each(|node| cluster.node(node).local().store.note_gap());
+    break_link(&cluster, 1, 2);
+    let said = shoal(&cluster, &format!("remove {}", cluster.nodes[2].config.node_id)).await;
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+}
+
 async fn join_until_safe(cluster: &TestCluster) {
     let said = run(&["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()], b"").await;
     assert_eq!(said.code, Some(0), "{}", said.stderr);

@@ -31,12 +31,17 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-use tokio::{task::yield_now, time::sleep};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 /// How long an heir has to fetch the keys of one message.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before it tries again. A new owner takes no keys of a vnode until it has rebuilt that.
 const RETRY: Duration = Duration::from_millis(200);
+/// A change of members waits so long for values that have no way to their heir. With two copies, there may be no third owner.
+const REACH: Duration = Duration::from_secs(10);
 
 /// Which values of a vnode an heir gets.
 enum Share {
@@ -169,26 +174,31 @@ pub(super) async fn follow(replicas: &Replicas) {
             () = replicas.peers.cores.ticks.next(IDLE) => {}
         }
     }
+    let mut stranded = None;
     loop {
         let view = views.borrow_and_update().clone();
         // What this node rebuilds, other owners have.
         let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready, local.now());
+        let (mut routes, mut is_stranded) = (BTreeMap::<_, Vec<_>>::new(), false);
+        for (heir, vnode) in due.iter().flat_map(|(heir, vnodes)| vnodes.iter().map(|it| (*heir, *it))) {
+            match next_hop(&view, vnode, heir, |it| replicas.can_ask(&view, it)) {
+                Some(via) => routes.entry((heir, via)).or_default().push(vnode),
+                None => is_stranded = true,
+            }
+        }
+        stranded = is_stranded.then(|| stranded.unwrap_or_else(Instant::now));
+        let is_done = routes.is_empty() && stranded.is_none_or(|since| since.elapsed() >= REACH);
         let owes_partner = duties.owes_partner(&view);
-        local.vnodes.standing.lock().bequest.begin(
-            duties.change,
-            duties.taken.len(),
-            due.is_empty(),
-            owes_partner,
-        );
+        local.vnodes.standing.lock().bequest.begin(duties.change, duties.taken.len(), is_done, owes_partner);
         // Until a change ends, this node keeps its old role too. Afterwards it needs the room for its new one.
         if duties.change == 0 {
             for vnode in std::mem::take(&mut duties.handed) {
                 demote(&local.store, vnode).await;
             }
         }
-        let each = due.iter().map(|(heir, vnodes)| hand_over(replicas, &view, &duties, *heir, vnodes));
-        let mut is_complete = true;
-        for ((heir, vnodes), taken) in due.iter().zip(join_all(Vec::from_iter(each)).await) {
+        let each = routes.iter().map(|(route, vnodes)| hand_over(replicas, &view, &duties, *route, vnodes));
+        let mut is_complete = !is_stranded;
+        for (((heir, _), vnodes), taken) in routes.iter().zip(join_all(Vec::from_iter(each)).await) {
             vnodes[..taken].iter().for_each(|vnode| duties.note_taken(&view, *vnode, *heir));
             is_complete &= taken == vnodes.len();
         }
@@ -200,33 +210,19 @@ pub(super) async fn follow(replicas: &Replicas) {
     }
 }
 
-/// Returns how many of `vnodes` the `heir` has taken.
-async fn hand_over(
-    replicas: &Replicas,
-    view: &ClusterView,
-    duties: &Duties,
-    heir: u16,
-    vnodes: &[Vnode],
-) -> usize {
-    if replicas.can_ask(view, heir) {
-        return send_values(replicas, view, duties, (heir, heir), vnodes).await;
+/// The node that takes the values of `vnode` for `heir`: that one itself if this node `reaches` it, or else another owner.
+fn next_hop(view: &ClusterView, vnode: Vnode, heir: u16, reaches: impl Fn(u16) -> bool) -> Option<u16> {
+    if reaches(heir) {
+        return Some(heir);
     }
-    'vnodes: for (taken, vnode) in vnodes.iter().enumerate() {
-        if homes::heir(view, *vnode) == Some(heir) {
-            // The last owner holds the values as extra copies, so it evicts no others for them.
-            for via in Vec::from_iter(homes::others_serving(view, *vnode)).into_iter().rev() {
-                if via != heir && send_values(replicas, view, duties, (heir, via), &[*vnode]).await == 1 {
-                    continue 'vnodes;
-                }
-            }
-        }
-        return taken;
-    }
-    vnodes.len()
+    let passes_on = |it: &u16| reaches(*it) && !view.is_undialled_by(heir, *it);
+    // The last owner holds the values as extra copies, so it evicts no others for them.
+    let via = homes::others_serving(view, vnode).filter(passes_on).last();
+    via.filter(|_| homes::heir(view, vnode) == Some(heir))
 }
 
 /// Names the values for `heir` to the owner `via`. Returns how many of `vnodes` that has taken.
-async fn send_values(
+async fn hand_over(
     Replicas { local, peers }: &Replicas,
     view: &ClusterView,
     duties: &Duties,
@@ -269,6 +265,13 @@ async fn demote(store: &Store, vnode: Vnode) {
 mod tests {
     use super::*;
     use shoal_node_base::testing::{cluster_of, node_id};
+
+    #[test]
+    fn values_take_no_detour_outside_a_change_of_members() {
+        let cluster = cluster_of(3, 3, 4);
+        let hops = [1, 2].map(|heir| next_hop(&cluster.view(), Vnode(0), heir, |it| it == 1));
+        assert_eq!(hops, [Some(1), None]);
+    }
 
     #[test]
     fn a_stand_in_hands_a_vnode_back_once_its_home_serves_again() {
