@@ -66,6 +66,7 @@ pub struct ReplicaRequest {
 pub fn payload_bytes(op: &ReplicaOp) -> usize {
     match op {
         ReplicaOp::Read { key, .. }
+        | ReplicaOp::Peek { key, .. }
         | ReplicaOp::ReadVersion { key }
         | ReplicaOp::Inspect { key }
         | ReplicaOp::Lease(key, _) => key.as_bytes().len(),

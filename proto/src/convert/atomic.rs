@@ -188,7 +188,11 @@ impl From<&Prepare> for replica::Prepare {
             vnode: prepare.vnode.0.into(),
             ballot: Some(prepare.ballot.into()),
             keys: keys
-                .map(|(key, known)| replica::Read { key: key.to_bytes(), known: known.map(Into::into) })
+                .map(|(key, known)| replica::Read {
+                    key: key.to_bytes(),
+                    known: known.map(Into::into),
+                    peek: false,
+                })
                 .collect(),
             operations: prepare.operations.iter().copied().map(id_to_wire).collect(),
             issued_ms: prepare.issued.0,
@@ -200,8 +204,9 @@ impl TryFrom<replica::Prepare> for Prepare {
     type Error = DecodeError;
 
     fn try_from(prepare: replica::Prepare) -> Result<Self, DecodeError> {
-        let key =
-            |replica::Read { key, known }| Ok((Key::new(key)?, known.map(TryInto::try_into).transpose()?));
+        let key = |replica::Read { key, known, .. }| {
+            Ok((Key::new(key)?, known.map(TryInto::try_into).transpose()?))
+        };
         Ok(Self {
             vnode: Vnode(narrow("vnode", prepare.vnode)?),
             ballot: ballot(prepare.ballot)?,

@@ -32,7 +32,10 @@ impl From<ReplicaOp> for replica::request::Op {
     fn from(op: ReplicaOp) -> Self {
         match op {
             ReplicaOp::Read { key, known } => {
-                Self::Read(replica::Read { key: key.into_bytes(), known: known.map(Into::into) })
+                Self::Read(replica::Read { key: key.into_bytes(), known: known.map(Into::into), peek: false })
+            }
+            ReplicaOp::Peek { key, known } => {
+                Self::Read(replica::Read { key: key.into_bytes(), known: known.map(Into::into), peek: true })
             }
             ReplicaOp::Write { key, entry, cause } => {
                 let cause = match cause {
@@ -156,7 +159,8 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
         use replica::request::Op;
         Ok(match op {
             Op::Read(read) => {
-                Self::Read { key: Key::new(read.key)?, known: read.known.map(TryInto::try_into).transpose()? }
+                let (key, known) = (Key::new(read.key)?, read.known.map(TryInto::try_into).transpose()?);
+                if read.peek { Self::Peek { key, known } } else { Self::Read { key, known } }
             }
             Op::Write(write) => Self::Write {
                 key: Key::new(write.key)?,

@@ -129,6 +129,9 @@ pub enum ReplicaOp {
         /// What the coordinator has already.
         known: Option<Version>,
     },
+    /// [`Self::Read`] for a backup. Counts as no use of the key.
+    #[doc(hidden)]
+    Peek { key: Key, known: Option<Version> },
     /// Which version do you hold under `key`? Counts as no use of it.
     ReadVersion {
         /// The key.
@@ -265,6 +268,7 @@ impl ReplicaOp {
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         let (one, several) = match self {
             Self::Read { key, .. }
+            | Self::Peek { key, .. }
             | Self::ReadVersion { key }
             | Self::Inspect { key }
             | Self::Lease(key, _)

@@ -85,7 +85,7 @@ fn requests() {
     let why_not = |op| ReplicaOp::try_from(op).unwrap_err();
     let len = MAX_KEY_BYTES + 1;
     let too_long: DecodeError = KeyTooLong { len }.into();
-    assert_eq!(why_not(Op::Read(replica::Read { key: bytes(len), known: None })), too_long);
+    assert_eq!(why_not(Op::Read(replica::Read { key: bytes(len), ..Default::default() })), too_long);
     let write = replica::Write { key: "k".into(), entry: Some(entry()), cause: replica::Cause::User.into() };
     assert_eq!(why_not(Op::Write(replica::Write { key: bytes(len), ..write.clone() })), too_long);
     assert_eq!(

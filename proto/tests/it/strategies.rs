@@ -194,6 +194,7 @@ pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
     prop_oneof![
         atomic_strategies::op(),
         (key(), of(version())).prop_map(|(key, known)| ReplicaOp::Read { key, known }),
+        (key(), of(version())).prop_map(|(key, known)| ReplicaOp::Peek { key, known }),
         (key(), stamped(), cause).prop_map(|(key, entry, cause)| ReplicaOp::Write { key, entry, cause }),
         (node_id(), any::<u64>(), vnodes()).prop_map(|(node, generation, vnodes)| ReplicaOp::RebuildBegin {
             node,

@@ -239,6 +239,9 @@ pub struct Read {
     /// Answer with a value only if it is newer than this one, which the coordinator has from another owner.
     #[prost(message, optional, tag = "2")]
     pub known: ::core::option::Option<Version>,
+    /// It counts as no use of the key. 0.1.5 ignores this.
+    #[prost(bool, tag = "3")]
+    pub peek: bool,
 }
 /// Answer as to a read, without the value; it counts as no use of the key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

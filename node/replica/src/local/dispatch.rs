@@ -1,6 +1,6 @@
 //! Gives each request and each call to the part of the replica that answers it.
 
-use super::{listing::list_keys, postponed::Postponed};
+use super::{Counts, listing::list_keys, postponed::Postponed};
 use crate::{FenceCheck, LocalReplica};
 use shoal_peer::{
     message::{RenewLease, Reply, Request, RevokeLeases},
@@ -29,9 +29,12 @@ impl LocalReplica {
         let refused = ReplicaAnswer::Refused;
         self.note_change(&op);
         Ok(match op {
-            ReplicaOp::Read { key, known } => {
-                self.admitted_read(&key, stamp, known, loads).map_or_else(refused, ReplicaAnswer::Read)
-            }
+            ReplicaOp::Read { key, known } => self
+                .admitted_read(&key, stamp, known, Counts::AsUse, loads)
+                .map_or_else(refused, ReplicaAnswer::Read),
+            ReplicaOp::Peek { key, known } => self
+                .admitted_read(&key, stamp, known, Counts::Not, loads)
+                .map_or_else(refused, ReplicaAnswer::Read),
             ReplicaOp::ReadVersion { key } => {
                 self.admitted_version(&key, stamp).map_or_else(refused, ReplicaAnswer::Read)
             }

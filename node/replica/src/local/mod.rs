@@ -45,6 +45,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::watch;
 use vnodes::VnodeStates;
 
+/// Whether the eviction policy learns of a read.
+#[derive(Clone, Copy)]
+pub(crate) enum Counts {
+    AsUse,
+    Not,
+}
+
 /// Who knows more of this node than its memory.
 pub trait Reporter: Send + Sync {
     /// What the node says of itself.
@@ -349,10 +356,11 @@ impl LocalReplica {
         key: &Key,
         stamp: Option<&Fence>,
         known: Option<Version>,
+        counts: Counts,
         loads: &mut Loads,
     ) -> Result<ReadAnswer, Refusal> {
         let (view, vnode) = self.admit(key, stamp)?;
-        Ok(self.with_watermarks(vnode, || self.read(&view, vnode, key, known, loads)))
+        Ok(self.with_watermarks(vnode, || self.read(&view, vnode, key, known, counts, loads)))
     }
 
     /// Answers a read of a key's version, which counts as no use of the key.
@@ -367,18 +375,27 @@ impl LocalReplica {
         vnode: Vnode,
         key: &Key,
         known: Option<Version>,
+        counts: Counts,
         loads: &mut Loads,
     ) -> ReadAnswer {
         let votes = self.votes(vnode);
         let now = mutant::judged_at(self.now());
         let is_news = |version| known.is_none_or(|known| version > known);
-        let (version, value) = match self.get(view, vnode, key, now) {
+        let found = match counts {
+            Counts::AsUse => self.get(view, vnode, key, now),
+            Counts::Not => self.unless_gone(view, key, self.store.try_look(vnode, key, now)),
+        };
+        let (version, value) = match found {
             Ok(Found::Held(entry)) => {
                 let version = entry.version();
                 (version, entry.into_value().filter(|_| is_news(version)))
             }
             Err(stub) if is_news(stub.version()) => {
-                (stub.version(), self.store.read_loaded(&stub, loads, now))
+                let value = match counts {
+                    Counts::AsUse => self.store.read_loaded(&stub, loads, now),
+                    Counts::Not => loads.entry(Held::Stub(stub)).and_then(Entry::into_value),
+                };
+                (stub.version(), value)
             }
             Err(stub) => (stub.version(), None),
             // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.

@@ -91,8 +91,8 @@ impl LocalReplica {
 }
 
 fn reads_values(op: &ReplicaOp) -> bool {
-    use ReplicaOp::{Fetch, Prepare, Read, RebuildPull};
-    matches!(op, Read { .. } | Prepare(_) | Fetch { .. } | RebuildPull { .. })
+    use ReplicaOp::{Fetch, Peek, Prepare, Read, RebuildPull};
+    matches!(op, Read { .. } | Peek { .. } | Prepare(_) | Fetch { .. } | RebuildPull { .. })
 }
 
 /// Whether others rely on this node to remember its answer through a crash.

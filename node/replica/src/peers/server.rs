@@ -297,7 +297,9 @@ impl Handler for Parts {
 
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
-        if let ReplicaOp::Read { key, .. } | ReplicaOp::ReadVersion { key } = &op {
+        if let ReplicaOp::Read { key, .. } | ReplicaOp::Peek { key, .. } | ReplicaOp::ReadVersion { key } =
+            &op
+        {
             self.local.note_foreign_read(key);
         }
         match (op, &self.leader) {

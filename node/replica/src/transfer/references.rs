@@ -24,7 +24,7 @@ pub(crate) enum Asked {
 impl Asked {
     pub(crate) fn of(op: &ReplicaOp) -> Self {
         match op {
-            ReplicaOp::Read { key, .. } => Self::Key(key.clone()),
+            ReplicaOp::Read { key, .. } | ReplicaOp::Peek { key, .. } => Self::Key(key.clone()),
             ReplicaOp::Prepare(prepare) => Self::Promise(prepare.clone()),
             _ => Self::Other,
         }

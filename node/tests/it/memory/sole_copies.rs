@@ -89,6 +89,15 @@ async fn listings_and_backups_find_them_after_all_nodes_have_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_counts_as_no_use_of_them() {
+    let cluster = left_on_one_owner(prepare(OFTEN), "SET sole# v", "OK").await;
+    let hits = || cluster.node(2).local().store.stats().hits;
+    let before = hits();
+    assert_eq!(backup(&cluster).await, (Some(0), KEYS));
+    assert_eq!(hits(), before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listings_and_backups_find_them_after_a_change_to_noeviction() {
     let mut cluster = left_on_one_owner(prepare(OFTEN), "SET sole# v", "OK").await;
     let policy = MemoryPolicy::AllKeys(EvictionPolicy::NoEviction);

@@ -2,7 +2,7 @@
 
 use super::{Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, trace::Traced};
 use crate::{
-    CoordinatorError, Plan, floor, levels,
+    CoordinatorError, Elements, Plan, floor, levels,
     quorum::{
         Places, above_all,
         delivery::{in_batch, is_late},
@@ -22,16 +22,15 @@ impl Driver<'_, '_> {
     #[inline]
     pub(super) fn begin_read(&mut self) {
         // A new tag has to lie above the watermarks, and other regions are compared by whole entries.
-        let is_detailed = self.request.job.reads_for_tag() || self.reads_regions() || self.expects_gaps();
+        let is_detailed = self.request.job.reads_for_tag() || self.reads_regions() || self.peeks();
         self.read(if is_detailed { Mode::Detailed } else { Mode::Brief });
     }
 
-    /// Whether it searches a full cache for a quorum, where owners mostly differ. A second attempt would be a second hit, and make the
-    /// key popular. The second copies of a backup's keys would then displace those that it has not read yet.
+    /// Whether it reads a full cache for a backup, and so counts as no use. Owners would else evict in the order of the backup, each up to
+    /// another vnode, and many values would lose their second copy.
     #[inline]
-    fn expects_gaps(&self) -> bool {
-        matches!(self.request.job, Job::Search(_))
-            && self.read_level() != Consistency::One
+    fn peeks(&self) -> bool {
+        matches!(self.request.job, Job::Search(Elements::UnlessOversized))
             && self.batch.coordinator.cluster_evicts()
     }
 
@@ -286,8 +285,11 @@ impl Driver<'_, '_> {
                 .map(|it| if it.ballot().is_some() { Version { value_hash: u64::MAX, ..it } } else { it }),
         };
         let (view, vnode, key) = (self.view(), self.request.vnode, self.owned_key());
-        let op =
-            if job.reads_for_tag() { ReplicaOp::ReadVersion { key } } else { ReplicaOp::Read { key, known } };
+        let op = match job {
+            _ if job.reads_for_tag() => ReplicaOp::ReadVersion { key },
+            _ if self.peeks() => ReplicaOp::Peek { key, known },
+            _ => ReplicaOp::Read { key, known },
+        };
         let (tell, mut told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         let request = ReplicaRequest { stamp: view.stamp(vnode), op, deadline: self.deadline(), done };
