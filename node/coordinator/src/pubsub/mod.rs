@@ -90,9 +90,8 @@ impl fmt::Debug for Bus {
 
 impl Subscribers for Bus {
     fn receivers(&self, message: &Message) -> u64 {
-        // Its clients subscribe elsewhere, and Redisson waits for as many answers as it has counted.
-        let is_gone = |peer: &NodeId| self.peers.seems_gone(peer);
-        self.audience.get().map_or(0, |audience| audience.receivers(message, &is_gone))
+        // A node that pauses still counts: Redisson's scripts stop announcing expiries at a count of 0.
+        self.audience.get().map_or(0, |audience| audience.receivers(message, &|_| false))
     }
 }
 
@@ -144,6 +143,13 @@ impl Bus {
         self.metrics.pubsub_published.inc();
         self.queue(Some(message));
         self.deliver(message)
+    }
+
+    /// The subscriptions that `message` would reach by the reports, without those on nodes that have been silent for `patience`.
+    /// Redisson waits for as many answers as it has counted.
+    pub fn prompt_receivers(&self, message: &Message, patience: Duration) -> u64 {
+        let is_gone = |peer: &NodeId| self.peers.seems_gone(peer, patience);
+        self.audience.get().map_or(0, |audience| audience.receivers(message, &is_gone))
     }
 
     /// Asks the other living nodes about their clients. The calls leave at once, so they precede later messages.

@@ -77,11 +77,11 @@ impl Peers {
         self.link_for(target, bytes).send_call(call, timeout)
     }
 
-    /// Whether `target` cannot be dialled, or has been silent for long.
+    /// Whether `target` cannot be dialled, or has been silent for `patience`.
     #[doc(hidden)]
-    pub fn seems_gone(&self, target: &NodeId) -> bool {
+    pub fn seems_gone(&self, target: &NodeId, patience: Duration) -> bool {
         let link = self.link_for(target, 0);
-        link.dial_error().is_some() || link.silence(Instant::now()) >= LONG_SILENCE
+        link.dial_error().is_some() || link.silence(Instant::now()) >= patience
     }
 
     /// Makes a call, but does not wait for a peer that has been silent for long. So a stall holds up only the callers of its beginning.

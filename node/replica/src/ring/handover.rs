@@ -54,7 +54,8 @@ const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long silent old owners are waited for in phase 2. One that only has a hiccup would go on serving ONE from a copy that gets no
 /// more writes.
 const OLD_OWNERS: Duration = Duration::from_secs(3);
-/// A change waits for a home that would lose its vnode until that has been down for so long. It may only be restarting, with the only copies of cold keys.
+/// How long a change waits for a home that has lately gone down, and would lose its vnode. It may only be restarting, with the only copies of
+/// cold keys. Tombstones pile up meanwhile.
 const ABSENT_HOME: Duration = Duration::from_secs(15);
 
 /// The driver of changes of the members.
@@ -253,7 +254,7 @@ impl Handovers {
         let staying = BTreeSet::from_iter(handover.table.places());
         let may_return = |owner: &u16| {
             staying.contains(owner)
-                && self.replicas.peers.unlinked_for(&view.member(*owner).node_id) < ABSENT_HOME
+                && self.replicas.peers.unlinked_for(&view.member(*owner).node_id) < self.patience
         };
         let is_absent_home = |(old, new): (&[u16], &[u16])| {
             old.first().is_some_and(|home| !lives(home) && !new.contains(home) && may_return(home))

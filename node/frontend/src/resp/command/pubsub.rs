@@ -11,7 +11,6 @@ use crate::resp::{
     wire::request::Request,
 };
 use bytes::Bytes;
-use shoal_commands::effect::Subscribers as _;
 use shoal_commands::{
     acl::key_of_channel,
     table::flags::{FOR_SUBSCRIBERS, PUBSUB},
@@ -24,7 +23,7 @@ use shoal_peer::message::{
 use shoal_proto::types::{MessageKind, Output};
 use std::collections::BTreeSet;
 
-/// A publisher waits for a silent node for one part in so many of the request timeout.
+/// A publisher reckons with a silent node for one part in so many of the request timeout.
 const PATIENCE: u32 = 4;
 
 /// Refuses a request whose answer a subscriber in RESP2 could not tell from a message.
@@ -46,7 +45,8 @@ pub(super) fn publish(
 ) -> Result<(), CommandError> {
     let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
     let (frontend, counts_all) = (context.frontend, context.session.mode == Mode::Standalone);
-    let reported = frontend.bus.as_ref().filter(|_| counts_all).map(|bus| bus.receivers(&message));
+    let bus = frontend.bus.as_ref().filter(|_| counts_all);
+    let reported = bus.map(|bus| bus.prompt_receivers(&message, frontend.live.request_timeout() / PATIENCE));
     let here = frontend.publish(&message) as u64;
     context.writer.integer(reported.unwrap_or(here) as i64);
     Ok(())

@@ -165,12 +165,11 @@ pub(super) async fn follow(replicas: &Replicas) {
     let (local, mut duties) = (&replicas.local, Duties::default());
     let mut views = local.cluster.subscribe();
     // A change of members may be what fills the cache, and a newcomer may hear of evictions only afterwards.
+    views.mark_changed();
     while !local.cluster_evicts() {
-        let view = views.borrow_and_update().clone();
-        duties.follow_change(&view);
         tokio::select! {
             biased;
-            Ok(()) = views.changed() => {}
+            Ok(()) = views.changed() => duties.follow_change(&local.cluster.view()),
             () = replicas.peers.cores.ticks.next(IDLE) => {}
         }
     }
