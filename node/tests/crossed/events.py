@@ -235,7 +235,8 @@ def join(cluster: Cluster, _: list[Node]) -> None:
 
 
 def join_without_link(cluster: Cluster, struck: list[Node]) -> None:
-    for step in break_link, join, mend_link:
+    """Of two members, the newcomer needs both for a majority."""
+    for step in [break_link, join, mend_link] if len(cluster.members) > 2 else [join]:
         step(cluster, struck)
 
 

@@ -103,7 +103,7 @@ const DRAWN: &[Drawn] = &[
     drawn("list_by_volatile_flag", Full.run(38), &[SoleCopies], |it| it.options.old_nodes.is_empty()),
     drawn("list_without_doubt", Full.run(17), &[SoleCopies], |it| it.options.old_nodes.is_empty()),
     drawn("expire_trusts_a_miss", Full.run(1), &[SoleCopies], ANY),
-    drawn("forget_without_doubt", Full.run(25), &[Forgetting], |it| it.options.old_nodes.is_empty()),
+    drawn("forget_without_doubt", Full.run(74), &[Forgetting], |it| it.options.old_nodes.is_empty()),
     drawn("create_over_sole_copy", Full.run(30), &[SoleCopies], ANY),
     drawn("track_in_empty_store", Mixed.run(5), &[], |it| it.has(Load::Tracking) && !it.options.evicts()),
     // A key that an owner holds stays, and is found.
