@@ -186,7 +186,8 @@ impl LocalReplica {
 
     /// Answers [`Vouch`](shoal_peer::message::Vouch). Its own doubts do not count, or the two halves of a split would empty each other.
     pub(crate) fn vouches_for(&self, (vnode, hash): HashedKey, revision: Tag) -> bool {
-        self.vnodes.held_trust(vnode) > Trust::Starting
+        // An owner that was left behind mostly keeps its memory, a moment later.
+        (self.vnodes.held_trust(vnode) > Trust::Starting || self.vnodes.is_suspended(vnode))
             && self.store.revision(vnode, hash).is_some_and(|(own, _)| own <= revision)
     }
 

@@ -27,6 +27,19 @@ async fn neither_a_read_nor_a_late_copy_evicts_a_value_in_doubt() {
 }
 
 #[tokio::test]
+async fn an_owner_that_was_left_behind_vouches_for_its_values_until_it_gives_them_up() {
+    let nodes = TestReplica::cluster(3, 3).await;
+    let local = &nodes[0].replicas().local;
+    let (key, vnode) = put_value(local, "page");
+    let hash = local.store.hash(&key);
+    let (revision, _) = local.store.revision(vnode, hash).unwrap();
+    local.vnodes.suspend_all(2);
+    assert!(local.vouches_for((vnode, hash), revision));
+    local.vnodes.disown_all();
+    assert!(!local.vouches_for((vnode, hash), revision));
+}
+
+#[tokio::test]
 async fn two_owners_that_doubt_each_other_show_their_values() {
     let nodes = TestReplica::cluster(2, 2).await;
     let locals = [0, 1].map(|it| &nodes[it].replicas().local);
