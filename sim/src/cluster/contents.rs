@@ -11,7 +11,7 @@ use crate::{
 };
 use shoal_membership::{ClusterView, hooks};
 use shoal_node::{RunningNode, limits};
-use shoal_proto::types::{Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
+use shoal_proto::types::{Entry, Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The write that exhausts the reserve may exceed it by its own size. No load on a small memory has a larger one.
@@ -68,8 +68,30 @@ impl Cluster {
     /// The stores of all nodes that are up, judged by the fastest clock.
     pub(crate) fn snapshot(&self, journal: &Journal) -> Snapshot {
         let at = journal.now();
-        let stores = self.running().map(|(node, running)| (node, running.dump()));
+        let mut stores = BTreeMap::from_iter(self.running().map(|(node, running)| (node, running.dump())));
+        if self.has_lossy_disks {
+            self.add_unreadable(&mut stores);
+        }
         Snapshot { agreed: self.agreed(), ..Snapshot::new(at, self.fastest_time(at), stores, self.owners()) }
+    }
+
+    /// Adds the values that a disk has lost without a word, if another store has the very same version. Their owner learns of the
+    /// loss only when it reads one. Until then no comparison can tell it from an owner that agrees.
+    fn add_unreadable(&self, stores: &mut BTreeMap<usize, Vec<(Key, Entry)>>) {
+        let readable = Vec::from_iter(stores.values().flatten().cloned());
+        for (node, running) in self.running() {
+            let local = running.local();
+            let vnodes = local.cluster.view().held_vnodes().into_iter();
+            let held = vnodes.flat_map(|vnode| local.store.scan_held(vnode, None, usize::MAX, local.now()).0);
+            let store = stores.entry(node).or_default();
+            for (key, held) in held {
+                if store.iter().all(|(other, _)| *other != key) {
+                    let same =
+                        readable.iter().find(|(it, entry)| *it == key && entry.version() == held.version());
+                    store.extend(same.cloned());
+                }
+            }
+        }
     }
 
     /// What every node that is up, and votes, knows to be agreed of the vnodes it owns. Who has yet to hear of the newest

@@ -21,6 +21,7 @@ use crate::{
     content::KeyId,
     evidence::Health,
     fault::{How, Quirk, Step, Weather, apart},
+    flash::Disk,
     ledger::Cause,
     plan::Plan,
     skew::Skew,
@@ -73,6 +74,8 @@ pub(crate) struct Cluster {
     pub(crate) epoch: UnixMillis,
     /// The keys whose owners are watched.
     keys: Vec<KeyId>,
+    /// They may lose what they have confirmed.
+    has_lossy_disks: bool,
     /// For each region, the newest epoch that a node had when members were changed.
     newest_epochs: [AtomicU64; REGIONS.len()],
 }
@@ -90,8 +93,9 @@ impl Cluster {
         let ahead_ms =
             Skew::cluster_offset_ms(&options.skews) + shape.regions.first().map_or(0, |it| it.ahead_ms);
         let epoch = UnixMillis(epoch.0.saturating_add_signed(ahead_ms));
-        let cluster =
-            Self { machines, copies, gateways, epoch, keys: plan.keys(), newest_epochs: Default::default() };
+        let has_lossy_disks = shape.flash.is_some_and(|it| !matches!(it.disk, Disk::Sound | Disk::Slow));
+        let (keys, newest_epochs) = (plan.keys(), Default::default());
+        let cluster = Self { machines, copies, gateways, epoch, keys, has_lossy_disks, newest_epochs };
         for machine in 0..cluster.size() {
             if machine >= cluster.gateways.end {
                 cluster.apply(Step::Kill(machine));
