@@ -97,6 +97,13 @@ impl ClusterView {
         &self.members[usize::from(index)]
     }
 
+    /// Whether gossip counts `node` as alive, although this node may not reach it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_gossiping(&self, node: &NodeId) -> bool {
+        self.nodes.get(node).is_some_and(|it| it.live)
+    }
+
     /// Whether that member has last said that it is ready.
     #[doc(hidden)]
     #[must_use]

@@ -190,7 +190,7 @@ impl Peers {
     pub fn writes_answered(&self, timeout: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
         let view = self.cluster.view();
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
-        let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
+        let lives = |node: &NodeId| view.is_gossiping(node) || early.contains(node);
         let living = peers.iter().filter(|(node, _)| lives(node));
         let links = living.flat_map(|(_, peer)| peer.links.all());
         let pending =
@@ -329,7 +329,7 @@ impl Peers {
 
     fn fit_to(&self, view: &Arc<ClusterView>) {
         let wanted = wanted(view);
-        let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live);
+        let lives = |node: &NodeId| view.is_gossiping(node);
         self.gateways.write().retain(|node, _| lives(node) && !wanted.contains(node));
         let mut peers = self.peers.write();
         peers.retain(|node, _| wanted.contains(node));

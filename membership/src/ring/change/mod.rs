@@ -163,12 +163,33 @@ pub fn abandon(record: &RingRecord) -> Option<RingRecord> {
 #[doc(hidden)]
 #[must_use]
 pub fn without(record: &RingRecord, gone: &BTreeSet<u16>) -> Option<RingRecord> {
+    keep_rows(record, |old, new| new.iter().any(|it| gone.contains(it) && !old.contains(it)))
+}
+
+/// The same for the vnodes whose home is `absent`, and would get another one; `None` if there are none. The vnodes of a member that
+/// leaves have to move, and so have all if the number of copies changes.
+#[doc(hidden)]
+#[must_use]
+pub fn around(record: &RingRecord, absent: &BTreeSet<u16>) -> Option<RingRecord> {
+    let next = &record.handover()?.table;
+    let staying = BTreeSet::from_iter(next.places());
+    let is_kept = |old: &[u16], new: &[u16]| {
+        absent.contains(&old[0])
+            && old[0] != new[0]
+            && old.len() == new.len()
+            && old.iter().all(|owner| staying.contains(owner))
+    };
+    let mut rows = record.table().rows().zip(next.rows());
+    rows.any(|(old, new)| is_kept(old, new)).then(|| keep_rows(record, is_kept))?
+}
+
+/// Gives up the change for the vnodes whose old and new owners `are_kept`.
+fn keep_rows(record: &RingRecord, are_kept: impl Fn(&[u16], &[u16]) -> bool) -> Option<RingRecord> {
     let (old, Handover { began, table: new }) = (record.table(), record.handover()?);
     if record.phase() != Phase::WriteBothReadOld || new.replicas() != old.replicas() {
         return abandon(record);
     }
-    let is_lost = |old: &[u16], new: &[u16]| new.iter().any(|it| gone.contains(it) && !old.contains(it));
-    let rows = old.rows().zip(new.rows()).flat_map(|(old, new)| if is_lost(old, new) { old } else { new });
+    let rows = old.rows().zip(new.rows()).flat_map(|(old, new)| if are_kept(old, new) { old } else { new });
     let handover =
         Handover { began: *began, table: OwnerTable::new(old.replicas(), rows.copied().collect()).ok()? };
     let next = successor(record, Phase::WriteBothReadOld, record.members().to_vec(), old.clone()).ok()?;

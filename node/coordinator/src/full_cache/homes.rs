@@ -93,7 +93,7 @@ impl Driver<'_, '_> {
         matches!(&self.request.stage, Stage::Reading(read) if read.terms.is_majority)
             && matches!(self.request.job, Job::Get(_) | Job::Exists | Job::Query(_))
             && !self.request.history.has_asked_leader
-            && nodes.any(|node| view.nodes().get(node).is_some_and(|it| it.live) && !peers.is_refused(node))
+            && nodes.any(|node| view.is_gossiping(node) && !peers.is_refused(node))
     }
 
     /// Reads through the leader, whose round hears all owners that it reaches. Half of the time is kept for a read without it.

@@ -206,7 +206,7 @@ impl Members {
         let is_member = |node: &&NodeId| view.record().is_some_and(|it| it.index_of(node).is_some());
         let leavers = wishes.leaving.difference(&wishes.absent).filter(is_member);
         let newest = self.cluster.view();
-        let living = leavers.filter(|node| newest.nodes().get(node).is_some_and(|it| it.live));
+        let living = leavers.filter(|node| newest.is_gossiping(node));
         let tell = |node| self.planner.replicas.ask(node, Decommission { epoch }, DECOMMISSION);
         join_all(Vec::from_iter(living.map(tell))).await;
     }

@@ -57,7 +57,7 @@ fn pause(paused: u8, elapsed: Duration, timeout: Duration, are_heard: bool) -> O
 fn are_heard(view: &ClusterView, vnode: Vnode, required: usize) -> bool {
     let is_heard = |owner: &&u16| {
         let node = &view.member(**owner).node_id;
-        node == view.me() || view.nodes().get(node).is_some_and(|node| node.live)
+        node == view.me() || view.is_gossiping(node)
     };
     view.owners(vnode).iter().filter(is_heard).count() >= required
 }

@@ -68,11 +68,10 @@ pub(crate) fn next_home(view: &ClusterView, vnode: Vnode) -> Option<u16> {
 
 /// The home in a `row` of `vnode`. One that only this node cannot reach is still the home for all others.
 fn home_by_gossip(view: &ClusterView, vnode: Vnode, row: &[u16]) -> Option<u16> {
-    let lives = |owner: u16| view.nodes().get(&view.member(owner).node_id).is_some_and(|it| it.live);
     row.iter().copied().find(|owner| {
         Some(*owner) == view.my_index()
             || !view.owners(vnode).contains(owner)
-            || (lives(*owner) && view.is_ready(*owner))
+            || (view.is_gossiping(&view.member(*owner).node_id) && view.is_ready(*owner))
     })
 }
 

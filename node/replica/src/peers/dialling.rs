@@ -53,7 +53,7 @@ impl Undialled {
 
 /// The members that gossip, and are out of this node's reach.
 fn unreached(view: &ClusterView) -> impl Iterator<Item = &NodeId> {
-    let gossips = |node: &&NodeId| view.nodes().get(*node).is_some_and(|it| it.live);
+    let gossips = |node: &&NodeId| view.is_gossiping(node);
     view.members().iter().filter(|member| !member.live).map(|member| &member.node_id).filter(gossips)
 }
 

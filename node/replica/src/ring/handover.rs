@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, LogGate, hooks::sometimes, ring::change};
 use shoal_node_base::{limits, mutant};
 use shoal_peer::message::{GetBequest, PeerError};
-use shoal_proto::types::{Phase, ReplicaAnswer, ReplicaOp, RingRecord};
+use shoal_proto::types::{NodeId, Phase, ReplicaAnswer, ReplicaOp, RingRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -54,9 +54,6 @@ const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long silent old owners are waited for in phase 2. One that only has a hiccup would go on serving ONE from a copy that gets no
 /// more writes.
 const OLD_OWNERS: Duration = Duration::from_secs(3);
-/// How long a change waits for a home that has lately gone down, and would lose its vnode. It may only be restarting, with the only copies of
-/// cold keys. Tombstones pile up meanwhile.
-const ABSENT_HOME: Duration = Duration::from_secs(15);
 
 /// The driver of changes of the members.
 pub struct Handovers {
@@ -153,7 +150,9 @@ impl Handovers {
             Phase::WriteBothReadOld => match self.judge(view, watch).await {
                 Verdict::Wait => return,
                 Verdict::Advance if self.awaits_values(view, watch).await => return,
-                Verdict::Advance => change::advance(&record),
+                Verdict::Advance => {
+                    self.around_absent_homes(view, &record).or_else(|| change::advance(&record))
+                }
                 Verdict::Abandon => {
                     sometimes("change of members given up");
                     change::abandon(&record)
@@ -242,29 +241,29 @@ impl Handovers {
         }
     }
 
+    /// The record that leaves the absent homes of a full cache their vnodes, if they would lose any. They may return with the only copies
+    /// of cold keys. The healer evens out the shares then.
+    fn around_absent_homes(&self, view: &ClusterView, record: &RingRecord) -> Option<RingRecord> {
+        // A node that has just started has links before gossip believes anyone.
+        let is_absent = |node: &NodeId| !view.is_gossiping(node) && !self.replicas.peers.is_up(node);
+        let absent = (0..).zip(record.members()).filter(|(_, it)| is_absent(&it.node_id));
+        let absent = BTreeSet::from_iter(absent.map(|(index, _)| index));
+        self.replicas.local.cluster_evicts().then(|| change::around(record, &absent))?
+    }
+
     /// Whether an old owner is still handing values to their new homes (`second_copies/heirs.rs`). No quorum depends on those, so the
     /// change goes on without an owner that stays down, or gets no further.
     async fn awaits_values(&self, view: &ClusterView, watch: &mut Watch) -> bool {
         let Some(handover) = watch.record.handover().filter(|_| self.replicas.local.cluster_evicts()) else {
             return false;
         };
-        let rows = || watch.record.table().rows().zip(handover.table.rows());
-        // By gossip alone: one that only this node cannot reach may well reach its heirs.
-        let lives = |owner: &u16| view.nodes().get(&view.member(*owner).node_id).is_some_and(|it| it.live);
-        let staying = BTreeSet::from_iter(handover.table.places());
-        let may_return = |owner: &u16| {
-            staying.contains(owner)
-                && self.replicas.peers.unlinked_for(&view.member(*owner).node_id) < self.patience
-        };
-        let is_absent_home = |(old, new): (&[u16], &[u16])| {
-            old.first().is_some_and(|home| !lives(home) && !new.contains(home) && may_return(home))
-        };
-        let mut awaits = watch.since.elapsed() < ABSENT_HOME && rows().any(is_absent_home);
         // A new home has to note what it owes its partner.
-        let changed = rows().filter(|(old, new)| old != new);
+        let changed = watch.record.table().rows().zip(handover.table.rows()).filter(|(old, new)| old != new);
         let mut owners =
             BTreeSet::from_iter(changed.flat_map(|(old, new)| old.iter().chain(new.first())).copied());
-        owners.retain(lives);
+        // By gossip alone: one that only this node cannot reach may well reach its heirs.
+        owners.retain(|owner| view.is_gossiping(&view.member(*owner).node_id));
+        let mut awaits = false;
         let call = GetBequest { change: handover.began };
         let ask = |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), ANSWER);
         for (owner, reply) in owners.iter().zip(join_all(Vec::from_iter(owners.iter().map(ask))).await) {

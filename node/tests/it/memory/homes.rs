@@ -18,9 +18,13 @@ const KEYS: usize = 200;
 
 /// So many members with three copies, and further `gateways`. All hold the keys `page:N`.
 async fn start(members: usize, gateways: usize) -> TestCluster {
+    start_with_vnodes(members, gateways, 16).await
+}
+
+async fn start_with_vnodes(members: usize, gateways: usize, vnodes: u16) -> TestCluster {
     let mut cluster = TestCluster::prepare(members + gateways, |config| {
         config.seeds.truncate(members);
-        (config.vnodes, config.settle_step) = (16, OFTEN);
+        (config.vnodes, config.settle_step) = (vnodes, OFTEN);
     });
     for i in 0..cluster.nodes.len() {
         cluster.nodes[i].snapshot = Some(Default::default());
@@ -169,27 +173,31 @@ async fn a_join_makes_no_full_member_evict() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_waits_for_a_home_that_restarts() {
-    let mut cluster = start(4, 1).await;
+async fn a_home_that_is_away_during_a_join_hands_over_its_keys_when_it_returns() {
+    // A share that is off by one vnode counts as even.
+    let mut cluster = start_with_vnodes(4, 1, 64).await;
     let keys = leave_one_copy(&cluster, |_| 0).await;
     cluster.stop_node(2).await;
     let is_missed = async || cluster.node(0).local().cluster.view().living().len() == 3;
     eventually("it counts as down", is_missed).await;
-    let newcomer = cluster.nodes[4].config.listen.grpc.to_string();
-    let restart = async {
-        eventually("the newcomer has copied values", async || held(&cluster, 4, "page:") > 0).await;
-        cluster.start_node(2).await;
-    };
-    let (said, ()) = tokio::join!(async { run(&["join", "--node", &newcomer], b"").await }, restart);
+    let said = run(&["join", "--node", &cluster.nodes[4].config.listen.grpc.to_string()], b"").await;
     assert_eq!(said.code, Some(0), "{}", said.stderr);
     wait_changed(&cluster).await;
-    let mut disowned = 0;
-    for (key, holder, _) in &keys {
-        let owners = owners(&cluster, key).1;
-        assert!(holds(&cluster, owners[0], key), "{key:?} is not on its home");
-        disowned += usize::from(*holder == 2 && !owners.contains(holder));
+    let homes_of = |cluster: &TestCluster, node: usize| {
+        keys.iter().filter(|(key, holder, _)| *holder == 2 && owners(cluster, key).1[0] == node).count()
+    };
+    assert_eq!(homes_of(&cluster, 4), 0);
+
+    cluster.start_node(2).await;
+    cluster.wait_known().await;
+    eventually("the shares are evened out", async || {
+        shoal(&cluster, "plan --apply").await.code == Some(0) && homes_of(&cluster, 4) > 0
+    })
+    .await;
+    wait_changed(&cluster).await;
+    for (key, ..) in &keys {
+        assert!(holds(&cluster, owners(&cluster, key).1[0], key), "{key:?} is not on its home");
     }
-    assert!(disowned > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

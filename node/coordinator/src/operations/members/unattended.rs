@@ -149,7 +149,7 @@ impl Members {
         let _ = timeout(5 * length, rested).await;
         let view = self.cluster.view();
         let wishing = view.wishes().range(..view.me().clone());
-        let before_me = wishing.filter(|(node, _)| view.nodes().get(node).is_some_and(|it| it.live)).count();
+        let before_me = wishing.filter(|(node, _)| view.is_gossiping(node)).count();
         sleep(length.min(TURN * before_me as u32)).await;
     }
 
