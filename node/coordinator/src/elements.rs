@@ -67,7 +67,7 @@ impl Coordinator {
                 Nearby::new(&self.replicas, None).ask(&wanted).await.and_then(|mut it| it.splices.pop());
             return Ok(splice.map_or(Output::Nil, |splice| Output::Bulk(splice.inserted)).into());
         }
-        let mut search = self.run(key.clone(), Job::Search(Elements::UnlessOversized), options).await;
+        let mut search = self.run(key.clone(), Job::Dump, options).await;
         let found = search.found(0)?;
         if self.has_passed_over_owner(key, &found) {
             return Err(CoordinatorError::Overloaded(OWNER_SILENT));
@@ -80,10 +80,9 @@ impl Coordinator {
     pub(crate) async fn search(
         &self,
         key: &Key,
-        elements: Elements,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
-        self.run(key.clone(), Job::Search(elements), options).await.got(0)
+        self.run(key.clone(), Job::Search, options).await.got(0)
     }
 
     /// Whether a search has found no version without hearing an owner that serves listings. A backup would silently lack the key.

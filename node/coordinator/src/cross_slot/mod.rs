@@ -159,7 +159,7 @@ impl CrossSlot<'_> {
     ) -> Result<GetReply, CoordinatorError> {
         let options = RequestOptions { consistency: Some(Consistency::Quorum), ..RequestOptions::default() };
         if !is_held {
-            return self.coordinator.search(key, crate::Elements::All, &options.until(deadline)).await;
+            return self.coordinator.search(key, &options.until(deadline)).await;
         }
         let entry = self
             .coordinator

@@ -11,6 +11,7 @@
 //!   found, the read is a miss. An owner that evicted the winner counts as holding it, and is not refilled. An evicted change of
 //!   expiry counts as a tombstone once its time has passed.
 //! - **A miss** of an owner that is not complete is not [final](is_final) until the home has answered.
+//! - **A hidden value** is not evicted yet. While a quorum may hold it, a read at QUORUM reports no miss.
 //!
 //! If a repair fails, the remaining owners are asked. If too few of all take the winner, the answer comes from those that lack
 //! it, provided they meet every quorum. An owner that may have evicted the winner is not among those, unless the repair lacked room.
@@ -43,11 +44,21 @@ pub(crate) enum Mode {
     Brief,
     /// Each answers a request of its own, with its watermarks and any newer value.
     Detailed,
-    /// The same of all owners, because a lagging one could not be repaired. The others may complete the quorum.
+    /// The same, but only one is asked for the value.
+    OneValue,
+    /// The same as `Detailed` of all owners, because a lagging one could not be repaired. The others may complete the quorum.
     All,
     /// Only the owners that lack the newest version, which too few take. If they meet every quorum, none has acknowledged or
     /// read that version.
     Without(Places),
+}
+
+impl Mode {
+    /// Whether each owner that is asked sends the payload. Otherwise one does, and it may turn out to lack the newest version.
+    #[inline]
+    fn takes_all_payloads(self) -> bool {
+        !matches!(self, Self::Brief | Self::OneValue)
+    }
 }
 
 /// What a read needs.
@@ -162,6 +173,8 @@ pub(crate) struct Read {
     differs: bool,
     /// Those that have a [gap](Vote::has_gap).
     gaps: Places,
+    /// Those of them that may hide a value in doubt.
+    hiding: Places,
     /// The sought owners that it does without.
     passed_over: Places,
     /// An owner holds a value that a later write has replaced.
@@ -273,7 +286,7 @@ impl Read {
         let may_do_without = self.compares() && self.answered != 0 && !self.lacks_payload();
         let is_owed = self.compares() && self.owing != 0 && !is_hedge;
         let with_payload =
-            self.terms.needs_payload && (self.mode != Mode::Brief || !(may_do_without || is_owed));
+            self.terms.needs_payload && (self.mode.takes_all_payloads() || !(may_do_without || is_owed));
         self.asked |= 1 << place;
         self.unheard |= 1 << place;
         self.owing |= Places::from(with_payload) << place;
@@ -329,8 +342,11 @@ impl Read {
         self.differs |= self.answered != 0 && version != self.newest && self.compares() && !is_gap;
         self.answered |= owner;
         self.gaps |= Places::from(vote.has_gap()) << place;
-        if vote.completeness == Some(Completeness::Declined) {
-            self.terms.believed &= !owner;
+        match vote.completeness {
+            Some(Completeness::Declined) => self.terms.believed &= !owner,
+            // A hidden value shows as an eviction record.
+            Some(Completeness::InDoubt) if vote.evicted.is_some() => self.hiding |= owner,
+            _ => {}
         }
         self.trusted |= Places::from(vote.is_trusted) << place;
         if let Some((one, other)) = version.zip(self.newest) {
@@ -380,7 +396,9 @@ impl Read {
         let older = self.answered & !self.holders & if lacked_room { Places::MAX } else { !self.gaps };
         let without = Mode::Without(self.holders);
         match self.mode {
-            Mode::Brief | Mode::Detailed if self.candidates() | self.unheard != 0 => Some(Mode::All),
+            Mode::Brief | Mode::Detailed | Mode::OneValue if self.candidates() | self.unheard != 0 => {
+                Some(Mode::All)
+            }
             Mode::Without(_) => None,
             _ => (older.count_ones() >= self.needed_in(without).into()).then_some(without),
         }
@@ -544,13 +562,17 @@ impl Read {
         }
         match () {
             () if !self.lacks_payload() && !self.is_unmet() => {}
-            () if self.mode == Mode::Brief && !self.is_late => return Step::Again(Mode::Detailed),
+            () if !self.mode.takes_all_payloads() && !self.is_late => return Step::Again(Mode::Detailed),
             () if self.lacks_payload() => return Step::ValueMissing,
             // An older version is not shown to the session, nor called gone: the newer one may yet come, with a hint.
             () if self.voters() < owners || self.newest.is_some() => return Step::SessionUnmet,
             () => {}
         }
         let Some(found) = self.found() else {
+            let lacking = || (self.answered & !self.hiding).count_ones() as u8;
+            if self.hiding != 0 && required > 1 && lacking() + required <= owners {
+                return Step::Unavailable(lacking().min(required - 1));
+            }
             return if is_moving && is_binding {
                 Step::ConfirmMiss { answered: self.answered }
             } else {

@@ -28,7 +28,9 @@ use std::sync::Arc;
 pub enum Job {
     Get(Elements),
     /// Reads a value. Unless the owners are complete, it hears all before it misses, since any one may be alone with it.
-    Search(Elements),
+    Search,
+    /// Searches for a backup. A collection beyond one message stays a reference.
+    Dump,
     Exists,
     /// Runs a command that reads this one key.
     Query(Arc<Program>),
@@ -106,9 +108,12 @@ impl Driver<'_, '_> {
         match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
             Job::Expire(expire) if let Some(found) = self.own_base() => self.change_expiry(*expire, found),
-            Job::Search(_) | Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => {
-                self.begin_read()
-            }
+            Job::Search
+            | Job::Dump
+            | Job::Entry
+            | Job::Version
+            | Job::Expire(_)
+            | Job::Set(_, Expiry::Keep) => self.begin_read(),
             Job::Edit => unreachable!("it begins with its call"),
             Job::Set(value, expiry)
                 if !self.is_traced()
@@ -144,9 +149,13 @@ impl Driver<'_, '_> {
         let chosen = |operation| named.or_else(|| levels::of_key(view, operation, key));
         let mut history = History::default();
         let level = match &self.request.job {
-            Job::Get(_) | Job::Search(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => {
-                level(Operation::Get)
-            }
+            Job::Get(_)
+            | Job::Search
+            | Job::Dump
+            | Job::Exists
+            | Job::Query(_)
+            | Job::Entry
+            | Job::Version => level(Operation::Get),
             Job::Set(..) | Job::Store(_) => level(Operation::Set),
             Job::Edit => Consistency::One,
             Job::Delete => {
@@ -194,7 +203,7 @@ impl Driver<'_, '_> {
     #[inline]
     pub(super) fn needs_payload(&self) -> bool {
         match &self.request.job {
-            Job::Get(_) | Job::Search(_) | Job::Query(_) | Job::Entry => true,
+            Job::Get(_) | Job::Search | Job::Dump | Job::Query(_) | Job::Entry => true,
             Job::Expire(expire) => expire.reads || !self.may_touch(),
             _ => false,
         }
@@ -275,7 +284,7 @@ impl Driver<'_, '_> {
                 }
                 self.end_read(found);
             }
-            Job::Search(_) => self.end_read(found),
+            Job::Search | Job::Dump => self.end_read(found),
             Job::Entry | Job::Version => self.end(Stage::Found(found)),
             Job::Expire(expire) => self.change_expiry(*expire, found),
             // The expiry of a hash's key lies in its value.
@@ -308,8 +317,9 @@ impl Driver<'_, '_> {
     fn end_read(&mut self, mut found: Found) {
         let Some(value) = &found.value else { return self.end(Stage::Found(found)) };
         let wanted = match self.request.job {
-            Job::Get(elements) | Job::Search(elements) => elements,
-            Job::Expire(Expire { reads: true, .. }) => Elements::UnlessOversized,
+            Job::Get(elements) => elements,
+            Job::Search => Elements::All,
+            Job::Dump | Job::Expire(Expire { reads: true, .. }) => Elements::UnlessOversized,
             _ => Elements::None,
         };
         if !wanted.lacks(value) {

@@ -2,7 +2,7 @@
 
 use super::{Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, trace::Traced};
 use crate::{
-    CoordinatorError, Elements, Plan, floor, levels,
+    CoordinatorError, Plan, floor, levels,
     quorum::{
         Places, above_all,
         delivery::{in_batch, is_late},
@@ -21,17 +21,19 @@ impl Driver<'_, '_> {
     /// Begins the first attempt at its read.
     #[inline]
     pub(super) fn begin_read(&mut self) {
-        // A new tag has to lie above the watermarks, and other regions are compared by whole entries.
-        let is_detailed = self.request.job.reads_for_tag() || self.reads_regions() || self.peeks();
-        self.read(if is_detailed { Mode::Detailed } else { Mode::Brief });
+        self.read(match () {
+            // A new tag has to lie above the watermarks, and other regions are compared by whole entries.
+            () if self.request.job.reads_for_tag() || self.reads_regions() => Mode::Detailed,
+            () if self.peeks() => Mode::OneValue,
+            () => Mode::Brief,
+        });
     }
 
     /// Whether it reads a full cache for a backup, and so counts as no use. Owners would else evict in the order of the backup, each up to
     /// another vnode, and many values would lose their second copy.
     #[inline]
     fn peeks(&self) -> bool {
-        matches!(self.request.job, Job::Search(Elements::UnlessOversized))
-            && self.batch.coordinator.cluster_evicts()
+        matches!(self.request.job, Job::Dump) && self.batch.coordinator.cluster_evicts()
     }
 
     /// Begins an attempt.
@@ -63,7 +65,7 @@ impl Driver<'_, '_> {
         let is_led = self.follow_edit_levels(&mut terms);
         // Where owners evict or writes take less than a quorum, any one owner may be alone with the version that a change has to build on.
         let builds = job.builds_on_read() && !is_led;
-        terms.widens = builds || matches!(job, Job::Search(_));
+        terms.widens = builds || matches!(job, Job::Search | Job::Dump);
         if terms.widens
             && (self.request.history.has_met_gap
                 || coordinator.cluster_evicts()
@@ -196,6 +198,8 @@ impl Driver<'_, '_> {
         match mode {
             _ if is_here => self.ask_here(asked, with_hash),
             Mode::Brief if self.ask_in_batch(owner, asked, with_hash) => {}
+            // No answer has told the size of the value.
+            _ if with_payload && self.peeks() => self.ask_in_bulk(asked),
             _ => self.ask_alone(asked, true),
         }
     }
@@ -328,13 +332,20 @@ impl Driver<'_, '_> {
     /// Fetches a large string where it delays no small answers, unless another owner is sending it already.
     #[cold]
     fn fetch_large(&mut self, asked: Asked) {
-        let (place, is_arriving) = (usize::from(asked.place), self.arriving() != 0);
+        let is_needless = self.arriving() != 0 && asked.with_payload;
+        match &mut self.request.stage {
+            Stage::Reading(read) if is_needless => read.withdraw(asked.place.into()),
+            _ => self.ask_in_bulk(asked),
+        }
+    }
+
+    /// Asks by a request of its own, on the bulk stream if that is free.
+    #[cold]
+    fn ask_in_bulk(&mut self, asked: Asked) {
+        let place = usize::from(asked.place);
         // Behind large writes the question might not arrive in time.
         let is_free = self.bulk_link(place).is_some_and(|bulk| !bulk.has_backlog());
         let Stage::Reading(read) = &mut self.request.stage else { return };
-        if is_arriving && asked.with_payload {
-            return read.withdraw(place);
-        }
         read.sending |= Places::from(is_free) << place;
         self.ask_alone(asked, true);
     }

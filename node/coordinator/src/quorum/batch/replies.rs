@@ -113,7 +113,7 @@ impl Job {
     #[inline]
     pub(crate) fn kind(&self) -> Kind {
         match self {
-            Self::Get(_) | Self::Search(_) | Self::Entry => Kind::Get,
+            Self::Get(_) | Self::Search | Self::Dump | Self::Entry => Kind::Get,
             Self::Exists | Self::Version => Kind::Exists,
             Self::Query(_) => Kind::Query,
             Self::Edit => Kind::Edit,

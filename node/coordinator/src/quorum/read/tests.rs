@@ -103,6 +103,31 @@ fn a_miss_needs_the_home_unless_its_owners_are_complete() {
 }
 
 #[test]
+fn a_quorum_reports_no_miss_while_a_quorum_may_hold_a_hidden_value() {
+    let in_doubt = lacking(Some(Completeness::InDoubt));
+    let hidden = Vote { evicted: Some(tag(1)), ..in_doubt };
+    let two = |terms, other| end(terms, Mode::Brief, &[nothing(), other]).0;
+    assert_eq!(two(at(Consistency::Quorum), hidden), Step::Unavailable(1));
+    assert_eq!(two(at(Consistency::Quorum), in_doubt), Step::Done);
+    assert_eq!(two(at(Consistency::One), hidden), Step::Done);
+    assert_eq!(two(Terms::new(Consistency::Quorum, 2), hidden), Step::Done);
+    let all = Terms { also: 0b111, ..at(Consistency::Quorum) };
+    assert_eq!(end(all, Mode::Brief, &[nothing(), hidden, nothing()]).0, Step::Done);
+}
+
+#[test]
+fn a_read_of_one_value_asks_all_owners_for_it_only_if_the_first_lacks_it() {
+    let mut read = Read::new(Terms { also: 0b111, ..at(Consistency::Quorum) }, Mode::OneValue);
+    assert_eq!([0, 1, 2].map(|place| read.ask(place, false)), [true, false, false]);
+    for (first, step) in [(value(2), Step::Done), (value(1), Step::Again(Mode::Detailed))] {
+        let mut read = read.clone();
+        read.count(0, &first, true);
+        [1, 2].into_iter().for_each(|place| _ = read.count(place, &value(2), false));
+        assert_eq!(read.next(NOW), step);
+    }
+}
+
+#[test]
 fn a_hit_or_a_tombstone_needs_no_home() {
     let (terms, gap) =
         (Terms { sought: 0b100, ..at(Consistency::One) }, lacking(Some(Completeness::Evicted)));
