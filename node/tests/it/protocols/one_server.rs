@@ -11,9 +11,14 @@ use crate::{
         cluster::{TestCluster, connect, eventually, for_edits},
         ports::free,
         raw::Raw,
+        relay::{self, Fate},
     },
 };
 use shoal_node::config::Endpoint;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::SeqCst},
+};
 
 /// The digests of `return(1)` and `return(2)`.
 fn digests() -> [String; 2] {
@@ -111,6 +116,28 @@ async fn the_standalone_port_counts_the_subscribers_of_all_nodes_as_they_come_an
         drop(subscriber);
         await_counts(client, "0").await;
     }
+}
+
+/// Redisson's scripts stop announcing expiries at a count of 0, and its sums wait for every subscriber that was counted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_scripts_count_the_subscribers_of_a_silent_node() {
+    const SCRIPT: &str = "EVAL return(redis.call('PUBLISH','c','m')) 0";
+    let (mut cluster, port) = (TestCluster::prepare(3, for_edits), free());
+    cluster.nodes[0].options.failover.standalone = Some(Endpoint::new(port, port.to_string()));
+    let is_silent = Arc::new(AtomicBool::new(false));
+    let loses = is_silent.clone();
+    let fate = move |_, _: &[u8]| if loses.load(SeqCst) { Fate::Lost } else { Fate::Passed };
+    relay::install(&mut cluster.nodes[1].config, fate).await;
+    for node in 0..3 {
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    let (client, mut subscriber) = (&mut connect(port).await, Raw::connect(cluster.resp(1)).await);
+    pipeline(&mut subscriber, "SUBSCRIBE c").await;
+    eventually("the other node has reported", async || ask(client, "PUBLISH c m").await == "1").await;
+    is_silent.store(true, SeqCst);
+    eventually("it is left out", async || ask(client, "PUBLISH c m").await == "0").await;
+    check(client, SCRIPT, "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
