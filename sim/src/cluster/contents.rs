@@ -12,7 +12,10 @@ use crate::{
 use shoal_membership::{ClusterView, hooks};
 use shoal_node::{RunningNode, limits};
 use shoal_proto::types::{Entry, Key, NodeId, RingRecord, Tag, Trust, UnixMillis};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The write that exhausts the reserve may exceed it by its own size. No load on a small memory has a larger one.
 const LAST_WRITE_BYTES: u64 = 80_000;
@@ -78,20 +81,19 @@ impl Cluster {
     /// Adds the values that a disk has lost without a word, if another store has the very same version. Their owner learns of the
     /// loss only when it reads one. Until then no comparison can tell it from an owner that agrees.
     fn add_unreadable(&self, stores: &mut BTreeMap<usize, Vec<(Key, Entry)>>) {
-        let readable = Vec::from_iter(stores.values().flatten().cloned());
+        let mut lost = Vec::new();
         for (node, running) in self.running() {
             let local = running.local();
             let vnodes = local.cluster.view().held_vnodes().into_iter();
             let held = vnodes.flat_map(|vnode| local.store.scan_held(vnode, None, usize::MAX, local.now()).0);
-            let store = stores.entry(node).or_default();
-            for (key, held) in held {
-                if store.iter().all(|(other, _)| *other != key) {
-                    let same =
-                        readable.iter().find(|(it, entry)| *it == key && entry.version() == held.version());
-                    store.extend(same.cloned());
-                }
+            let readable = BTreeSet::from_iter(stores.get(&node).into_iter().flatten().map(|(key, _)| key));
+            for (key, held) in held.filter(|(key, _)| !readable.contains(key)) {
+                let mut copies = stores.values().flatten();
+                let same = copies.find(|(it, entry)| *it == key && entry.version() == held.version());
+                lost.extend(same.map(|copy| (node, copy.clone())));
             }
         }
+        lost.into_iter().for_each(|(node, copy)| stores.entry(node).or_default().push(copy));
     }
 
     /// What every node that is up, and votes, knows to be agreed of the vnodes it owns. Who has yet to hear of the newest
