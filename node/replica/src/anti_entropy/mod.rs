@@ -216,16 +216,15 @@ impl AntiEntropy {
             let (owners, away): (Vec<u16>, Vec<u16>) =
                 counted.partition(|owner| self.replicas.can_ask(view, *owner));
             let splits_steps = owners.iter().all(|owner| splits_steps[usize::from(*owner)]);
-            let bound = if is_hurried && splits_steps && away.is_empty() { part } else { step };
-            let settles =
-                away.is_empty() && local.repair_source().covers_left_behind(view, vnode, Some(bound));
+            let settled = local.store.watermarks(vnode).settled;
+            let may_settle =
+                |through| away.is_empty() && local.repair_source().covers_left_behind(view, vnode, through);
+            // The first pass without an owner costs that one its cold keys, so it is not hurried. The owner may only be restarting.
+            let bound = if is_hurried && splits_steps && may_settle(settled) { part } else { step };
+            let settles = may_settle(Some(bound));
             let place =
                 owners.iter().position(|owner| Some(*owner) == view.my_index() || drives_all).unwrap_or(0);
-            let reached = local
-                .store
-                .watermarks(vnode)
-                .settled
-                .max(self.mended.get(&vnode).copied().filter(|_| !settles));
+            let reached = settled.max(self.mended.get(&vnode).copied().filter(|_| !settles));
             let behind = decide::behind(reached, bound, self.started.elapsed());
             let patience =
                 if splits_steps { self.bucket / HURRIED_LOOKS * HURRIED_PATIENCE } else { self.bucket };
@@ -375,4 +374,44 @@ fn knows_backpressure(replicas: &Replicas, view: &Arc<ClusterView>, member: u16)
         return Some(true);
     }
     replicas.peers.links_of(view).to(member).map(|links| links.of(Vnode(0)).knows_backpressure())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{NOW, TestReplica};
+    use rand::SeedableRng as _;
+    use shoal_membership::HybridClock;
+    use shoal_proto::types::{Cause, Entry, Key, UnixMillis, WriterId};
+    use shoal_store::Watermarks;
+
+    #[tokio::test]
+    async fn the_first_pass_without_an_owner_is_not_hurried() {
+        let nodes = TestReplica::cluster(3, 3).await;
+        let (replicas, local) = (nodes[0].replicas().clone(), &nodes[0].replicas().local);
+        let tag = |millis| HybridClock::default().tick(UnixMillis(millis), WriterId::client(0)).unwrap();
+        let (step, part) = (tag(NOW.0 - 2_500), tag(NOW.0 + 2_500));
+        let (cluster, rng) = (local.cluster.clone(), StdRng::seed_from_u64(1));
+        let bucket = Duration::from_secs(10);
+        let passes = AntiEntropy::new(cluster, replicas, nodes[0].live(), Arc::default(), bucket, rng);
+        local.store.set_max_bytes(4 << 20);
+        for number in (0..20_000).take_while(|_| !passes.is_hurried()) {
+            let (view, key) = (local.cluster.view(), Key::new(format!("{number}")).unwrap());
+            let (vnode, tombstone) = (view.vnode_of(key.as_bytes()).unwrap(), Entry::tombstone(step));
+            // Only an owner that has taken part in a pass keeps tombstones for the next.
+            local.store.adopt(vnode, Watermarks { sealed: Some(Tag::FIRST), ..Watermarks::default() });
+            local.write(&view, vnode, &key, tombstone, Cause::User, NOW).unwrap();
+        }
+        let due = || {
+            let groups = passes.due(&local.cluster.view(), (step, part), true);
+            let mut due = Vec::from_iter(groups.iter().map(|it| (it.bound, it.settles)));
+            due.dedup();
+            due
+        };
+        assert_eq!(due(), [(part, true)]);
+
+        local.clock.tick(NOW, WriterId::client(0));
+        local.ring.adopt(local.cluster.view().record().unwrap().leaving_behind(2, 1)).unwrap();
+        assert_eq!(due(), [(step, false)]);
+    }
 }
