@@ -22,6 +22,8 @@ const BEHIND: Duration = Duration::from_secs(120);
 const RING_SPREAD: Duration = Duration::from_secs(60);
 /// So many wrong passwords in ten minutes are no typing errors.
 const GUESSES: u64 = 30;
+/// Even an orderly restart of a home costs a few misses without it, and a node that has just started has few reads beside them.
+const FEWEST_MISSES_WITHOUT_HOME: u64 = 50;
 /// After so long without a backup, the schedule has been ended on purpose.
 const NO_MORE_BACKUPS: Duration = Duration::from_secs(7 * DAY);
 
@@ -204,8 +206,8 @@ impl Readings {
 
     fn of_load(&self, found: &mut Found) {
         let count = self.ten_minutes.misses_without_home;
-        // Even an orderly restart of a home costs a few.
-        if let Some(home) = self.late_home.as_ref().filter(|_| count > self.ten_minutes.reads / 1_000) {
+        let are_many = count >= FEWEST_MISSES_WITHOUT_HOME && count > self.ten_minutes.reads / 1_000;
+        if let Some(home) = self.late_home.as_ref().filter(|_| are_many) {
             let problem = format!(
                 "has reported {count} misses within 10 minutes without an answer from the keys' home, last from {home}"
             );

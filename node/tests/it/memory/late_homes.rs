@@ -58,11 +58,11 @@ async fn a_miss_without_its_home_is_counted_and_diagnosed() {
     let (cluster, delay, tag) = with_relay().await;
     fill_and_evict(&cluster, &[0, 1], &format!("SET {tag}# v"), "OK").await;
     let read = format!("GET {tag}#");
-    eventually("a miss is counted", async || {
+    eventually("enough misses are counted", async || {
         delay.store(1_000, Relaxed);
-        each(&cluster, (0, "ONE"), KEYS, &read).await;
+        each(&cluster, (0, "ONE"), 50, &read).await;
         delay.store(0, Relaxed);
-        cluster.metric(0, WITHOUT_HOME) > 0
+        cluster.metric(0, WITHOUT_HOME) >= 50
     })
     .await;
     let home = format!("last from {}", cluster.node(HOME).local().cluster.me().node_id);
