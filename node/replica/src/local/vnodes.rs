@@ -210,6 +210,11 @@ impl VnodeStates {
         held.filter(|_| self.is_suspended(vnode)).unwrap_or_else(|| self.trust(vnode))
     }
 
+    /// Whether this node may be alone with values of `vnode`. What it rebuilds, other owners have.
+    pub(crate) fn has_own_values(&self, vnode: Vnode) -> bool {
+        self.held_trust(vnode) == Trust::Ready || self.is_suspended(vnode)
+    }
+
     /// Trusts an unchecked vnode as its snapshot did, if it is still suspended. The check is over if it `is_complete`.
     pub(crate) fn pass_check(&self, vnode: Vnode, is_complete: bool) {
         let _disowned = self.disowned.lock();

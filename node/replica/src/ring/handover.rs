@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, LogGate, hooks::sometimes, ring::change};
 use shoal_node_base::{limits, mutant};
 use shoal_peer::message::{GetBequest, PeerError};
-use shoal_proto::types::{NodeId, Phase, ReplicaAnswer, ReplicaOp, RingRecord};
+use shoal_proto::types::{Phase, ReplicaAnswer, ReplicaOp, RingRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -149,10 +149,9 @@ impl Handovers {
         let next = match record.phase() {
             Phase::WriteBothReadOld => match self.judge(view, watch).await {
                 Verdict::Wait => return,
+                Verdict::Advance if let Some(next) = self.around_absent_homes(view, &record) => Some(next),
                 Verdict::Advance if self.awaits_values(view, watch).await => return,
-                Verdict::Advance => {
-                    self.around_absent_homes(view, &record).or_else(|| change::advance(&record))
-                }
+                Verdict::Advance => change::advance(&record),
                 Verdict::Abandon => {
                     sometimes("change of members given up");
                     change::abandon(&record)
@@ -244,11 +243,15 @@ impl Handovers {
     /// The record that leaves the absent homes of a full cache their vnodes, if they would lose any. They may return with the only copies
     /// of cold keys. The healer evens out the shares then.
     fn around_absent_homes(&self, view: &ClusterView, record: &RingRecord) -> Option<RingRecord> {
-        // A node that has just started has links before gossip believes anyone.
-        let is_absent = |node: &NodeId| !view.is_gossiping(node) && !self.replicas.peers.is_up(node);
-        let absent = (0..).zip(record.members()).filter(|(_, it)| is_absent(&it.node_id));
-        let absent = BTreeSet::from_iter(absent.map(|(index, _)| index));
+        let absent = (0..record.members().len() as u16).filter(|it| !self.is_present(view, *it)).collect();
         self.replicas.local.cluster_evicts().then(|| change::around(record, &absent))?
+    }
+
+    /// Whether `member` can hand over its values. One that only this node cannot reach may well reach its heirs, and one that has just
+    /// started has links before gossip believes it.
+    fn is_present(&self, view: &ClusterView, member: u16) -> bool {
+        let node = &view.member(member).node_id;
+        view.is_gossiping(node) || node == view.me() || self.replicas.peers.is_up(node)
     }
 
     /// Whether an old owner is still handing values to their new homes (`second_copies/heirs.rs`). No quorum depends on those, so the
@@ -261,8 +264,7 @@ impl Handovers {
         let changed = watch.record.table().rows().zip(handover.table.rows()).filter(|(old, new)| old != new);
         let mut owners =
             BTreeSet::from_iter(changed.flat_map(|(old, new)| old.iter().chain(new.first())).copied());
-        // By gossip alone: one that only this node cannot reach may well reach its heirs.
-        owners.retain(|owner| view.is_gossiping(&view.member(*owner).node_id));
+        owners.retain(|owner| self.is_present(view, *owner));
         let mut awaits = false;
         let call = GetBequest { change: handover.began };
         let ask = |owner: &u16| self.replicas.ask(&view.member(*owner).node_id, call.clone(), ANSWER);

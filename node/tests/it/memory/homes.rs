@@ -200,6 +200,26 @@ async fn a_home_that_is_away_during_a_join_hands_over_its_keys_when_it_returns()
     }
 }
 
+/// The snapshot of the restarted member stays unchecked, because one of its co-owners never answers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_has_restarted_beside_a_dead_one_hands_over_its_keys() {
+    let mut cluster = start(3, 1).await;
+    let keys = leave_one_copy(&cluster, |_| 0).await;
+    cluster.kill_node(2).await;
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    let join = ["join", "--node", &cluster.nodes[3].config.listen.grpc.to_string()];
+    eventually("the newcomer has joined", async || run(&join, b"").await.code == Some(0)).await;
+    wait_changed(&cluster).await;
+    let mut moved = 0;
+    for (key, holder, _) in keys.iter().filter(|(_, holder, _)| *holder != 2) {
+        let home = owners(&cluster, key).1[0];
+        assert!(holds(&cluster, home, key), "{key:?} is not on its home");
+        moved += usize::from(*holder == 1 && home == 3);
+    }
+    assert!(moved > 0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leave_keeps_all_keys() {
     keeps_all_keys(&start(4, 0).await, 3, "leave").await;

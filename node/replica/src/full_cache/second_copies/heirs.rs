@@ -17,7 +17,7 @@
 //! back older values. The home has evicted those that it lacks, and would evict others for them, which it may hold alone.
 
 use super::{IDLE, owner_changes::send_pages};
-use crate::{Replicas, Trust, full_cache::homes};
+use crate::{Replicas, full_cache::homes};
 use futures::future::join_all;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_node_base::{limits, mutant};
@@ -176,8 +176,7 @@ pub(super) async fn follow(replicas: &Replicas) {
     let mut stranded = None;
     loop {
         let view = views.borrow_and_update().clone();
-        // What this node rebuilds, other owners have.
-        let due = duties.due(&view, |vnode| local.vnodes.held_trust(vnode) == Trust::Ready, local.now());
+        let due = duties.due(&view, |vnode| local.vnodes.has_own_values(vnode), local.now());
         let (mut routes, mut is_stranded) = (BTreeMap::<_, Vec<_>>::new(), false);
         for (heir, vnode) in due.iter().flat_map(|(heir, vnodes)| vnodes.iter().map(|it| (*heir, *it))) {
             match next_hop(&view, vnode, heir, |it| replicas.can_ask(&view, it)) {

@@ -83,11 +83,14 @@ impl Replicas {
 impl LocalReplica {
     /// Whether this node's memory and watermarks of `vnode` are those that the other owners count on, or will after a change of
     /// members.
+    ///
+    /// A snapshot stays unchecked while a co-owner is dead. A change does not wait for that, as its new owners rebuild from this memory anyway.
     pub(crate) fn takes_part_in_refetch(&self, view: &ClusterView, vnode: Vnode) -> bool {
+        let members_change = || view.record().is_some_and(|record| record.handover().is_some());
         self.vnodes.trust(vnode) == Trust::Ready
             && owns(view, vnode)
             && !self.vnodes.is_behind()
-            && !self.vnodes.is_unchecked(vnode)
+            && (!self.vnodes.is_unchecked(vnode) || members_change())
             && self.time.is_trusted()
     }
 
