@@ -9,6 +9,6 @@ pub enum Completeness {
     Declined,
     /// It has evicted values, so another owner may be alone with any key. It may have declined keys, too.
     Evicted,
-    /// It hides values until other owners have vouched for them. So even as their home it cannot tell that a key is missing.
+    /// It hides its value of this key until another owner has vouched for it. So even as the home it cannot tell that the key is missing.
     InDoubt,
 }

@@ -173,7 +173,7 @@ pub(crate) struct Read {
     differs: bool,
     /// Those that have a [gap](Vote::has_gap).
     gaps: Places,
-    /// Those of them that may hide a value in doubt.
+    /// Those of them that hide a value in doubt.
     hiding: Places,
     /// The sought owners that it does without.
     passed_over: Places,
@@ -344,8 +344,7 @@ impl Read {
         self.gaps |= Places::from(vote.has_gap()) << place;
         match vote.completeness {
             Some(Completeness::Declined) => self.terms.believed &= !owner,
-            // A hidden value shows as an eviction record.
-            Some(Completeness::InDoubt) if vote.evicted.is_some() => self.hiding |= owner,
+            Some(Completeness::InDoubt) => self.hiding |= owner,
             _ => {}
         }
         self.trusted |= Places::from(vote.is_trusted) << place;

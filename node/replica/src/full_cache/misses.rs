@@ -53,8 +53,7 @@ impl LocalReplica {
     #[inline]
     pub fn completeness(&self, vnode: Vnode) -> Completeness {
         match () {
-            () if self.has_own_doubts(vnode) => Completeness::InDoubt,
-            () if self.store.lacks_evicted_values() => Completeness::Evicted,
+            () if self.has_own_doubts(vnode) || self.store.lacks_evicted_values() => Completeness::Evicted,
             () if self.vnodes.declined.contains(vnode) => Completeness::Declined,
             () => Completeness::Complete,
         }

@@ -5,6 +5,7 @@ use crate::{Leads, LocalReplica};
 use shoal_commands::program::Call;
 use shoal_membership::ClusterView;
 use shoal_node_base::{limits, mutant};
+use shoal_peer::Completeness;
 use shoal_peer::batch::{
     Action, Answer, AnswersMut, Change, Held, Op, Ops, Packed as _, Phase, Touch, fence,
 };
@@ -165,7 +166,9 @@ impl LocalReplica {
         take: impl FnOnce(Answer<'static>, Option<&Seen<'_>>),
     ) -> Option<OnFlash> {
         let (votes, mut on_flash) = (self.votes(vnode), None);
+        let may_hide = self.holds_in_doubt(vnode, key);
         let nothing = |evicted| match votes {
+            true if may_hide => Answer::Nothing { evicted, completeness: Some(Completeness::InDoubt) },
             true => Answer::Nothing { evicted, completeness: Some(self.completeness(vnode)) },
             false => Answer::Abstains,
         };

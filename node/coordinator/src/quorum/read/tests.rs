@@ -104,11 +104,11 @@ fn a_miss_needs_the_home_unless_its_owners_are_complete() {
 
 #[test]
 fn a_quorum_reports_no_miss_while_a_quorum_may_hold_a_hidden_value() {
-    let in_doubt = lacking(Some(Completeness::InDoubt));
-    let hidden = Vote { evicted: Some(tag(1)), ..in_doubt };
+    let [hidden, evicted] = [Completeness::InDoubt, Completeness::Evicted]
+        .map(|it| Vote { evicted: Some(tag(1)), ..lacking(Some(it)) });
     let two = |terms, other| end(terms, Mode::Brief, &[nothing(), other]).0;
     assert_eq!(two(at(Consistency::Quorum), hidden), Step::Unavailable(1));
-    assert_eq!(two(at(Consistency::Quorum), in_doubt), Step::Done);
+    assert_eq!(two(at(Consistency::Quorum), evicted), Step::Done);
     assert_eq!(two(at(Consistency::One), hidden), Step::Done);
     assert_eq!(two(Terms::new(Consistency::Quorum, 2), hidden), Step::Done);
     let all = Terms { also: 0b111, ..at(Consistency::Quorum) };

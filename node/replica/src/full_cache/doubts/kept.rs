@@ -107,11 +107,8 @@ impl LocalReplica {
     pub fn keep_doubts(&self, owner: &NodeId, mut page: DoubtPage) -> bool {
         let view = self.cluster.view();
         let Some(record) = view.record().filter(|it| it.index_of(owner).is_some()) else { return true };
-        // What this node rebuilds, it gets from the owners that were heard.
-        let has_own_values =
-            |vnode| self.vnodes.held_trust(vnode) == Trust::Ready || self.vnodes.is_suspended(vnode);
         page.retain(|vnode| {
-            vnode.0 < record.table().vnodes() && (owner != view.me() || has_own_values(vnode))
+            vnode.0 < record.table().vnodes() && (owner != view.me() || self.vnodes.has_own_values(vnode))
         });
         if shoal_node_base::mutant::active("forget_without_doubt") {
             page.patterns.retain(|it| it.keys.is_some());
@@ -160,6 +157,13 @@ impl LocalReplica {
     #[inline]
     pub fn has_own_doubts(&self, vnode: Vnode) -> bool {
         self.vnodes.doubts.concern_vnode(vnode, |owner| owner == self.cluster.glance().me())
+    }
+
+    /// Whether this node's own value of `key` is in doubt.
+    #[inline]
+    pub(crate) fn holds_in_doubt(&self, vnode: Vnode, key: &[u8]) -> bool {
+        self.has_own_doubts(vnode)
+            && self.store.revision(vnode, self.store.hash_of(key)).is_some_and(|(_, is_in_doubt)| is_in_doubt)
     }
 
     /// Whether a value that this node lacks is in doubt on another owner that `is_meant`. A copy of it would vouch for it.

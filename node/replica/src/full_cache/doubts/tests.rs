@@ -1,8 +1,11 @@
 //! No worker delivers doubts here, so each test stands in the moment after an owner's return.
 
-use crate::testing::{NOW, TestReplica, doubt_about, put_value};
+use crate::{
+    Wanted,
+    testing::{NOW, TestReplica, doubt_about, put_value},
+};
 use shoal_node_base::limits;
-use shoal_peer::message::DoubtPage;
+use shoal_peer::{Completeness, batch::Answer, message::DoubtPage};
 use shoal_proto::types::{Cause, Entry, Key, Tag, Value, Vnode};
 
 fn shows(node: &TestReplica, vnode: Vnode, key: &Key) -> bool {
@@ -24,6 +27,25 @@ async fn neither_a_read_nor_a_late_copy_evicts_a_value_in_doubt() {
     assert!(!shows(&nodes[0], vnode, &key));
     local.end_doubts(me, &doubt);
     assert!(shows(&nodes[0], vnode, &key));
+}
+
+#[tokio::test]
+async fn a_miss_says_that_it_is_in_doubt_only_for_a_hidden_value() {
+    let nodes = TestReplica::cluster(3, 3).await;
+    let (local, me) = (&nodes[0].replicas().local, nodes[0].id());
+    let [hidden, evicted] = ["hidden", "evicted"].map(|name| put_value(local, name));
+    local.keep_doubts(me, doubt_about(local, me, "*"));
+    local.store.evict_in_doubt(evicted.1, local.store.hash(&evicted.0));
+    let said = [hidden, evicted].map(|(key, vnode)| {
+        let (view, place, mut said) = (local.cluster.view(), (vnode, key.as_bytes()), None);
+        local.read_in_place(&view, place, NOW, (Wanted::String, false), |answer, _| {
+            if let Answer::Nothing { completeness, .. } = answer {
+                said = completeness;
+            }
+        });
+        said
+    });
+    assert_eq!(said, [Completeness::InDoubt, Completeness::Evicted].map(Some));
 }
 
 #[tokio::test]
