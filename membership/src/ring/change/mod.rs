@@ -166,8 +166,8 @@ pub fn without(record: &RingRecord, gone: &BTreeSet<u16>) -> Option<RingRecord> 
     keep_rows(record, |old, new| new.iter().any(|it| gone.contains(it) && !old.contains(it)))
 }
 
-/// The same for the vnodes whose home is `absent`, and would get another one; `None` if there are none. The vnodes of a member that
-/// leaves have to move, and so have all if the number of copies changes.
+/// The record that gives up the change for the vnodes whose `absent` home would be replaced; `None` if there are none. The vnodes of a
+/// member that leaves have to move, and so have all if the number of copies changes.
 #[doc(hidden)]
 #[must_use]
 pub fn around(record: &RingRecord, absent: &BTreeSet<u16>) -> Option<RingRecord> {

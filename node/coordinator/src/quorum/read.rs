@@ -44,9 +44,9 @@ pub(crate) enum Mode {
     Brief,
     /// Each answers a request of its own, with its watermarks and any newer value.
     Detailed,
-    /// The same, but only one is asked for the value.
+    /// Each answers a request of its own, but only one is asked for the value.
     OneValue,
-    /// The same as `Detailed` of all owners, because a lagging one could not be repaired. The others may complete the quorum.
+    /// All owners answer in detail, because a lagging one could not be repaired. The others may complete the quorum.
     All,
     /// Only the owners that lack the newest version, which too few take. If they meet every quorum, none has acknowledged or
     /// read that version.
