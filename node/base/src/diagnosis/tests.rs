@@ -155,12 +155,15 @@ fn what_a_node_reads_off_itself_is_a_cause() {
         (|it| it.ten_minutes.flash_errors = 1, "DEGRADED flash_failing n1"),
         (|it| (it.minute.flash_reads, it.minute.flash_read_nanos) = (10, 110_000_000), "OK flash_slow n1"),
         (|it| it.minute.flash_refused = 1, "OK flash_refuses n1"),
-        (|it| (it.ten_minutes.misses_without_home, it.late_home) = (1, Some("n2".into())), "OK late_home n1"),
-        (|it| it.late_home = Some("n2".into()), "OK"),
+        (
+            |it| (it.ten_minutes.misses_without_home, it.late_home) = (50, Some("n2".into())),
+            "OK late_home n1",
+        ),
+        (|it| (it.ten_minutes.misses_without_home, it.late_home) = (49, Some("n2".into())), "OK"),
         (
             |it| {
                 (it.ten_minutes.misses_without_home, it.ten_minutes.reads, it.late_home) =
-                    (9, 9_000, Some("n2".into()))
+                    (90, 90_000, Some("n2".into()))
             },
             "OK",
         ),
