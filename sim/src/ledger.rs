@@ -203,8 +203,10 @@ impl Ledger {
             let loss = Loss { key, written, expires_at: life.version.expires_at, earlier, last };
             self.losses.insert(name.clone(), loss);
         }
+        // No second owner has held it. A hint may yet bring it back, and that copy has a fate of its own.
+        let was_alone_in_doubt = life.holders.is_empty() && cause == Cause::Named(CopyFate::InDoubt);
         // The next start may have taken it from the snapshot.
-        if life.holders.keys().all(|other| other.machine != memory.machine) {
+        if !was_alone_in_doubt && life.holders.keys().all(|other| other.machine != memory.machine) {
             life.dropped.push(last);
         }
     }
@@ -287,6 +289,13 @@ mod tests {
             2,
             "a later write undoes no loss"
         );
+    }
+
+    #[test]
+    fn an_eviction_in_doubt_counts_towards_a_later_loss_only_if_a_second_owner_held_the_value() {
+        let later = |first| causes(after(&[(0, 2, first), (1, 2, InDoubt), (2, 2, Stored), (2, 2, Unnamed)]));
+        assert_eq!(later(Disowned), [Disowned, Unnamed].map(Cause::Named));
+        assert_eq!(later(InDoubt), [InDoubt, Unnamed].map(Cause::Named));
     }
 
     #[test]
