@@ -1,6 +1,6 @@
-//! What an owner says of its copy of a vnode, together with an answer that lacks a key.
+//! What an owner says together with an answer that lacks a key: how much that miss proves.
 
-/// Whether an owner holds all values of a vnode that have reached it. Protocol 5 does not tell, so answers have an `Option` of it.
+/// Whether an owner shows all values of the key's vnode that have reached it. Protocol 5 does not tell, so answers have an `Option` of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completeness {
     /// It does. What it lacks is gone, or has not reached it yet.

@@ -193,7 +193,7 @@ impl Members {
     /// be out of it for a moment.
     async fn sighted(&self, node: &NodeId, options: &RequestOptions) -> Result<Member, CoordinatorError> {
         let mut views = self.cluster.subscribe();
-        let lives = |view: &Arc<ClusterView>| view.nodes().get(node).is_some_and(|info| info.live);
+        let lives = |view: &Arc<ClusterView>| view.is_gossiping(node);
         let _ = timeout(patience(options) / 2, views.wait_for(lives)).await;
         let info = self.cluster.view().nodes().get(node).filter(|info| info.live).cloned();
         info.map(ring::member).ok_or_else(|| CoordinatorError::Invalid(format!("no node {node} is in sight")))
