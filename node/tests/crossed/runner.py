@@ -10,6 +10,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
+from itertools import groupby
 from pathlib import Path
 
 from events import EVENTS
@@ -29,6 +30,11 @@ def some_pairs(seed: int) -> list[str]:
     evicting = [name for name in small if STATES[name].evicts is not Evicts.NOTHING]
     states = chance.choice(evicting), chance.choice([name for name in small if name not in evicting])
     return [f"{state}/{event}" for state, event in zip(states, chance.sample(list(EVENTS), 2), strict=True)]
+
+
+def is_crowded(pair: str) -> bool:
+    """Such a pair keeps a core busy. With less, a node cannot walk all its keys within the time that KEYS has."""
+    return STATES[pair.split("/")[0]].crowd > 0
 
 
 def previous_release() -> str:
@@ -86,7 +92,7 @@ def main() -> int:
     parser.add_argument("patterns", nargs="*", metavar="STATE/EVENT", help="may have wildcards")
     parser.add_argument("--quick", action="store_true", help="run two pairs")
     parser.add_argument("--seed", type=int, default=1, help="chooses those pairs, the keys, and the order and nodes of changes")
-    parser.add_argument("--jobs", type=int, help="pairs at once; they mostly wait")
+    parser.add_argument("--jobs", type=int, help="pairs at once; they mostly wait, but those with many keys get a core each")
     parser.add_argument("--logs", type=Path, default=TARGET / "crossed", help="where failed pairs leave their logs")
     parser.add_argument(
         "--compare",
@@ -103,8 +109,12 @@ def main() -> int:
     if options.compare != "none" or any(STATES[pair.split("/")[0]].old_nodes for pair in pairs):
         os.environ["SHOAL_PREVIOUS"] = previous_release()
     began = time.monotonic()
-    with ThreadPoolExecutor(options.jobs or 4 * len(os.sched_getaffinity(0))) as pool:
-        verdicts = list(pool.map(lambda pair: is_clean(pair, options), pairs))
+    pairs.sort(key=is_crowded)
+    cores, verdicts = len(os.sched_getaffinity(0)), list[bool]()
+    jobs = options.jobs or 4 * cores
+    for crowded, alike in groupby(pairs, is_crowded):
+        with ThreadPoolExecutor(min(jobs, cores) if crowded else jobs) as pool:
+            verdicts += pool.map(lambda pair: is_clean(pair, options), alike)
     print(
         f"{sum(verdicts)} of {len(pairs)} pairs are clean: {time.monotonic() - began:.0f} s, {sum(os.times()[:4]):.0f} s of processor time"
     )
