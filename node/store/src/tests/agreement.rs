@@ -396,6 +396,20 @@ fn a_store_is_whole_until_it_does_without_a_value() {
     assert!(!store.is_whole());
 }
 
+#[test]
+fn the_eviction_record_of_a_tombstone_that_the_owners_have_dropped_leaves_a_store_whole() {
+    let store = store(AMPLE, 0.1);
+    agree(&store, 20);
+    let expired = value(5, Some(NOW), "v").rank();
+    for version in [Entry::tombstone(tag(5)).rank(), expired, expired.expired()] {
+        store.put_eviction_record(HERE, 7, version, NOW);
+        assert!(store.is_whole(), "{version:?}");
+    }
+    // A rebuild from this owner has to copy a record that it keeps.
+    store.put_eviction_record(HERE, 7, Entry::tombstone(tag(30)).rank(), NOW);
+    assert!(!store.is_whole());
+}
+
 /// A store with room for so many `values` and no eviction record, which has got the keys with these numbers, each at that second.
 fn having_seen(values: u64, writes: impl IntoIterator<Item = (u64, u64)>) -> Store {
     let store = store_of(values, 0);

@@ -26,7 +26,6 @@ impl Shard {
         holders: Holders,
         now: UnixMillis,
     ) {
-        self.agreement.note_gap();
         self.refetches.cancel(hash);
         if self.refetches.has_overtaken(hash, version.stamp()) {
             self.agreement.digests.doubt(vnode, version.stamp());
@@ -44,9 +43,13 @@ impl Shard {
             key_len: 0,
             value_len: 0,
         };
-        if self.agreement.marks.of(vnode).confirmed >= Some(version.stamp())
-            && !self.agreement.retains(&eviction_record)
-        {
+        let is_known = self.agreement.marks.of(vnode).confirmed >= Some(version.stamp())
+            && !self.agreement.retains(&eviction_record);
+        // Anti-entropy also sends one for a tombstone that was dropped after it was listed. Nothing was evicted then.
+        if !is_known || version.is_live(now) {
+            self.agreement.note_gap();
+        }
+        if is_known {
             return;
         }
         if let Some(at) = here {
