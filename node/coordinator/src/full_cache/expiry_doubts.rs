@@ -7,8 +7,7 @@ use crate::{
 };
 use shoal_membership::ClusterView;
 use shoal_node_replica::Replicas;
-use shoal_peer::message::DoubtPage;
-use shoal_proto::types::Owners;
+use shoal_proto::types::{Key, Owners, Tag, Vnode};
 
 impl Driver<'_, '_> {
     /// The owners that have answered and those that this node cannot ask, if they are as many.
@@ -25,11 +24,11 @@ impl Driver<'_, '_> {
     pub(crate) fn miss_without(&mut self, (heard, unheard): (Owners, Owners), expire: Expire, found: Found) {
         let (replicas, view, key) = (&self.batch.coordinator.replicas, self.view().clone(), self.owned_key());
         let Ok(through) = self.new_stamp(&key) else { return self.decide_expiry(expire, found, true) };
-        let missed = vec![((self.request.vnode, replicas.local.hash(&view, &key)), through)];
-        let (page, deadline) = (DoubtPage { missed, ..DoubtPage::default() }, self.deadline());
+        let (vnode, deadline) = (self.request.vnode, self.deadline());
         let kept = async move {
             let left = deadline.saturating_duration_since(tokio::time::Instant::now());
-            Ok(tokio::time::timeout(left, doubt(replicas, &view, &heard, &unheard, &page)).await == Ok(true))
+            let doubt = doubt(replicas, &view, &heard, &unheard, (vnode, &key, through));
+            Ok(tokio::time::timeout(left, doubt).await == Ok(true))
         };
         self.hand_over(kept, move |driver, is_kept| driver.decide_expiry(expire, found, !is_kept));
     }
@@ -41,11 +40,11 @@ async fn doubt(
     view: &ClusterView,
     heard: &[u16],
     unheard: &[u16],
-    page: &DoubtPage,
+    missed: (Vnode, &Key, Tag),
 ) -> bool {
     for owner in unheard {
         if replicas.who_reaches(view, heard, *owner).await != Ok(None)
-            || !replicas.leave_doubts(view, heard, *owner, page).await
+            || !replicas.leave_miss(view, heard, *owner, missed).await
         {
             return false;
         }

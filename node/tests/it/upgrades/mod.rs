@@ -2,6 +2,7 @@
 
 mod client;
 mod contents;
+mod doubts;
 mod locks;
 mod members;
 mod rolling;

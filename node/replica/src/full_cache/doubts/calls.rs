@@ -5,10 +5,10 @@ use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_node_base::limits;
 use shoal_peer::message::{
-    Dial, Doubt, DoubtPage, GetDoubtPage, GetDoubts, KeepDoubt, KeepDoubtPage, PeerError, SeesAbsent,
-    TagRange,
+    Dial, Doubt, DoubtPage, GetDoubtPage, GetDoubts, HashedKey, KeepDoubt, KeepDoubtPage, KeyPattern,
+    PeerError, SeesAbsent, TagRange,
 };
-use shoal_proto::types::{NodeId, Tag, Vnode};
+use shoal_proto::types::{Key, Keyspace, NodeId, Tag, Vnode};
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 const TIMEOUT: std::time::Duration = limits::ROUND_ANSWER;
@@ -62,11 +62,38 @@ impl Replicas {
         join_all(Vec::from_iter(each)).await.into_iter().all(|is_kept| is_kept)
     }
 
+    /// The same for one `key` that was missed. A keeper of 0.1.5 gets its name, because it cannot tell keys by their hashes.
+    #[doc(hidden)]
+    pub async fn leave_miss(
+        &self,
+        view: &ClusterView,
+        keepers: &[u16],
+        owner: u16,
+        (vnode, key, through): (Vnode, &Key, Tag),
+    ) -> bool {
+        let (owner, missed) = (&view.member(owner).node_id, ((vnode, self.local.hash(view, key)), through));
+        let page = DoubtPage { missed: vec![missed], ..DoubtPage::default() };
+        let vnodes = vec![(vnode, TagRange { above: None, through })];
+        let named = DoubtPage::from(Doubt { owner: owner.clone(), keys: Some(pattern_of(key)), vnodes });
+        let each = keepers.iter().map(|it| self.give_either(&view.member(*it).node_id, owner, &page, &named));
+        join_all(Vec::from_iter(each)).await.into_iter().all(|is_kept| is_kept)
+    }
+
     /// Asks `keeper`, which may be `owner` itself, to keep these doubts. Returns whether it does.
     pub(crate) async fn give_doubts(&self, keeper: &NodeId, owner: &NodeId, page: &DoubtPage) -> bool {
+        self.give_either(keeper, owner, page, page).await
+    }
+
+    async fn give_either(
+        &self,
+        keeper: &NodeId,
+        owner: &NodeId,
+        page: &DoubtPage,
+        for_last_release: &DoubtPage,
+    ) -> bool {
         match self.ask(keeper, KeepDoubtPage { owner: owner.clone(), page: page.clone() }, TIMEOUT).await {
             Err(PeerError::UnknownCall) => {
-                let each = as_patterns(&self.local, owner, page)
+                let each = as_patterns(&self.local, owner, for_last_release)
                     .map(|doubt| self.ask(keeper, KeepDoubt { doubt }, TIMEOUT));
                 !join_all(Vec::from_iter(each)).await.contains(&Err(PeerError::NoReply))
             }
@@ -112,17 +139,25 @@ impl Replicas {
         owner: &NodeId,
         vnodes: RangeInclusive<Vnode>,
     ) -> Option<()> {
-        let mut from = (*vnodes.start(), 0);
-        loop {
+        let mut next = Some((*vnodes.start(), 0));
+        while let Some(from) = next {
             let page = self.get_doubts(keeper, owner, (from, *vnodes.end())).await?;
             (page.is_empty() || self.give_doubts(owner, owner, &page).await).then_some(())?;
-            // The next page repeats the last key of this one.
-            match page.missed.get(limits::DOUBT_PAGE_KEYS - 1) {
-                Some((last, _)) => from = *last,
-                None => return Some(()),
-            }
+            next = next_page(&page);
         }
+        Some(())
     }
+}
+
+/// Where the page after a full one begins. It repeats the last key.
+pub(super) fn next_page(page: &DoubtPage) -> Option<HashedKey> {
+    page.missed.get(limits::DOUBT_PAGE_KEYS - 1).map(|(last, _)| *last)
+}
+
+/// The pattern that only `key` matches.
+fn pattern_of(key: &Key) -> KeyPattern {
+    let glob = Keyspace::name_of(key.as_bytes()).iter().flat_map(|byte| [b'\\', *byte]).collect();
+    KeyPattern { keyspace: Keyspace::of(key.as_bytes()).index() as u8, glob }
 }
 
 /// The doubts of `page` for a node of 0.1.5. That knows no missed keys, so these concern all keys of their vnodes.

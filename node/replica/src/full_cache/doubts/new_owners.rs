@@ -2,7 +2,7 @@
 //!
 //! That happens with each record of a change of members. Until the new owners are read, further doubts reach only the old ones.
 
-use super::{ALL, TIMEOUT};
+use super::{ALL, TIMEOUT, calls::next_page};
 use crate::{Replicas, new_holders};
 use shoal_membership::ClusterView;
 use shoal_node_base::{limits, mutant};
@@ -66,7 +66,7 @@ async fn tell(
         let mut next = Some(ALL.0);
         while let Some(from) = next {
             let mut page = replicas.local.vnodes.doubts.page(owner, from, ALL.1, limits::DOUBT_PAGE_KEYS);
-            next = page.missed.get(limits::DOUBT_PAGE_KEYS - 1).map(|(last, _)| *last);
+            next = next_page(&page);
             page.retain(|vnode| vnodes.contains(&vnode));
             (page.is_empty() || replicas.give_doubts(keeper, owner, &page).await).then_some(())?;
         }
