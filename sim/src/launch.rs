@@ -4,6 +4,7 @@ use crate::{
     driver::{self, Ended, Outcome},
     ending,
     features::Workload,
+    flash::Disk,
     options::Options,
     plan::Plan,
     regions,
@@ -15,9 +16,13 @@ use std::{path::Path, process::ExitCode, time::Duration};
 
 /// One of Shoal's own runs that is not done by then hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
+/// With slow disks, each rebuild and each change of members reads for minutes. They have limits of their own.
+const TIME_LIMIT_WITH_SLOW_DISKS: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn drive(plan: Plan, prepare: impl FnOnce()) -> Ended {
-    driver::run(TIME_LIMIT, plan.options.clone(), prepare, async |journal| {
+    let has_slow_disks = plan.shape.flash.is_some_and(|it| it.disk == Disk::Slow);
+    let time_limit = if has_slow_disks { TIME_LIMIT_WITH_SLOW_DISKS } else { TIME_LIMIT };
+    driver::run(time_limit, plan.options.clone(), prepare, async |journal| {
         Phases::boot(plan, journal, Default::default()).play().await
     })
 }
