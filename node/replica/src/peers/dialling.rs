@@ -73,7 +73,8 @@ impl Peers {
     pub(crate) async fn finds_absent(&self, member: &NodeId) -> bool {
         // After its own start or pause, this node is the one that was away.
         let has_returned = self.link_for(member, 0).is_unproven(FIRST_CALLS)
-            || self.cores.pauses.running_for() < limits::DOWN_AFTER;
+            || (self.cores.pauses.running_for() < limits::DOWN_AFTER
+                && !self.was_absent_before_pause(member));
         if has_returned {
             return self.is_refused(member);
         }
@@ -90,6 +91,15 @@ impl Peers {
             sleep(FIRST_PAUSE.min(left)).await;
         }
         true
+    }
+
+    /// Whether the link to `member` was down for long before this node's last pause. That proves nothing after a freeze.
+    fn was_absent_before_pause(&self, member: &NodeId) -> bool {
+        self.cores.pauses.recent().first().is_some_and(|(began, ended)| {
+            let [began, ended] = [*began, *ended].map(Duration::from_millis);
+            began - ended < limits::DOWN_AFTER
+                && self.link_for(member, 0).down_for() > began + limits::DOWN_AFTER
+        })
     }
 
     /// Whether the machine of `member` has answered the last attempt, and nothing listens there.
@@ -228,8 +238,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_has_just_started_finds_no_silent_member_absent() {
-        use crate::testing::{TestReplica, VNODES};
+    async fn a_node_that_has_just_started_or_thawed_finds_no_silent_member_absent() {
+        use crate::testing::{NOW, TestReplica, VNODES};
+        use shoal_membership::env::ManualClock;
+        use std::sync::Arc;
         let (silent, began) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Instant::now());
         let nodes = [TestReplica::new(0, ""), TestReplica::new(1, &silent.local_addr().unwrap().to_string())];
         let table = shoal_proto::types::OwnerTable::new(2, [0, 1].repeat(VNODES.into()));
@@ -239,5 +251,13 @@ mod tests {
             sleep(FIRST_PAUSE).await;
         }
         assert!(began.elapsed() >= FIRST_CALLS);
+
+        // After a short pause it still knows that. In a freeze, the member may have returned long ago.
+        let (clock, peers) = (Arc::new(ManualClock::new(NOW)), nodes[0].peers());
+        peers.cores.pauses.watch(clock.clone());
+        for (pause, is_absent) in [(Duration::from_millis(600), true), (limits::DOWN_AFTER, false)] {
+            clock.advance(pause);
+            assert_eq!(peers.finds_absent(nodes[1].id()).await, is_absent, "after {pause:?}");
+        }
     }
 }
