@@ -211,8 +211,9 @@ impl Ledger {
         }
         // No second owner has held it. A hint may yet bring it back, and that copy has a fate of its own.
         let was_alone_in_doubt = life.holders.is_empty() && cause == Cause::Named(CopyFate::InDoubt);
-        // The next start may have taken it from the snapshot.
-        if !was_alone_in_doubt && life.holders.keys().all(|other| other.machine != memory.machine) {
+        // The next start may have taken it from the snapshot, or may evict it while it reads that.
+        let has_left = life.holders.keys().all(|other| other.machine != memory.machine);
+        if !was_alone_in_doubt && (has_left || last.is_eviction_at_home()) {
             life.dropped.push(last);
         }
     }
@@ -344,6 +345,18 @@ mod tests {
             causes(ledger).pop()
         };
         assert_eq!([true, false].map(restarted), [None, Some(Cause::Death)]);
+    }
+
+    #[test]
+    fn a_value_that_its_home_evicts_while_it_reads_a_snapshot_has_left_it() {
+        let has_left_home = |fate| {
+            let mut ledger = after(&[]);
+            ledger.note(memory(0, 1), b"key", version(2), Stored, SimTime(5));
+            ledger.note(memory(0, 1), b"key", version(2), fate, SimTime(5));
+            ledger.end(memory(0, 0), Cause::Death, SimTime(5));
+            ledger.whereabouts(b"key", &[0, 1], SimTime(6), UnixMillis(0)).has_left_home
+        };
+        assert_eq!([Evicted { at_home: true }, Unnamed].map(has_left_home), [true, false]);
     }
 
     #[test]

@@ -56,11 +56,12 @@ impl Copies {
     }
 
     /// That node has read its snapshot. If it has taken anything from there, it needs a cause for leaving the rest.
-    pub(super) fn note_start(&self, machine: usize, tenant: &Tenant) {
+    /// A disk that had lost its contents is such a cause.
+    pub(super) fn note_start(&self, machine: usize, tenant: &Tenant, has_lost_flash: bool) {
         let (mut memories, mut ledger) = (self.memories.lock(), self.ledger.lock());
         let Some(new) = memories.running.get(&machine).copied() else { return };
         let Some(old) = memories.saved.remove(&tenant.id()) else { return };
-        let is_resumed = ledger.holds_any(new) && !tenant.is_suspect;
+        let is_resumed = ledger.holds_any(new) && !tenant.is_suspect && !has_lost_flash;
         ledger.end(old, if is_resumed { Cause::Named(CopyFate::Unnamed) } else { Cause::Death }, self.now());
     }
 

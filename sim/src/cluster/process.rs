@@ -103,8 +103,9 @@ impl Process {
             (self.seed.derive(&format!("boot {boot}")), Some(directory.snapshot.clone() as _));
         let env = Env { clock: self.clock.clone(), seed, state: directory, snapshot };
         let sockets = Sockets::bind(&config.listen).await?;
+        let has_lost_flash = start.flash.as_ref().is_some_and(|flash| flash.device.is_blank());
         let node = Arc::new(Node::start_with(start, config, env, sockets).await?);
-        self.copies.note_start(self.machine, &tenant);
+        self.copies.note_start(self.machine, &tenant, has_lost_flash);
         for (name, value) in &live {
             node.live().set(&[(name, value)]).unwrap_or_else(|error| panic!("{error}"));
         }
