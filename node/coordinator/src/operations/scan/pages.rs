@@ -158,18 +158,20 @@ impl Scanner {
             let patiently = || Instant::now() + self.config.request_timeout();
             let mut routes = Vec::from_iter(witnesses.iter().map(|it| (*it, *it)));
             for other in view.owners(vnode) {
-                if hearing.page.gaps.evicted
-                    && listed.relied_on.is_some()
-                    && !hearing.has_answered(other)
-                    && let Some(asked) =
-                        self.replicas.who_reaches(view, &witnesses, *other).await.map_err(|_| unanswered())?
-                {
-                    hearing
-                        .add(*other, list((asked, *other), patiently()).await)
-                        .then_some(())
-                        .ok_or_else(unanswered)?;
-                    routes.extend(hearing.heard.contains(other).then_some((asked, *other)));
+                if !hearing.page.gaps.evicted || listed.relied_on.is_none() || hearing.has_answered(other) {
+                    continue;
                 }
+                let witness =
+                    self.replicas.who_reaches(view, &witnesses, *other).await.map_err(|_| unanswered())?;
+                let asked = match witness {
+                    None if witnesses.len() == 1 => self.non_owner_that_reaches(view, vnode, *other).await,
+                    witness => witness,
+                };
+                let Some(asked) = asked else { continue };
+                if !hearing.add(*other, list((asked, *other), patiently()).await) && witness.is_some() {
+                    return Err(unanswered());
+                }
+                routes.extend(hearing.heard.contains(other).then_some((asked, *other)));
             }
             let Hearing { mut page, heard, untrusted } = hearing;
             let is_moving = page.gaps.evicted && view.record().is_some_and(|it| it.handover().is_some());
@@ -199,6 +201,17 @@ impl Scanner {
             return Ok((page, next));
         }
         Err(too_few(view, vnode, level, 0))
+    }
+
+    /// A member that reaches `owner`, and does not own `vnode`. With two copies, only such a member can tell a broken link from an absence.
+    async fn non_owner_that_reaches(&self, view: &ClusterView, vnode: Vnode, owner: u16) -> Option<u16> {
+        let member = (0..view.members().len() as u16).find(|it| {
+            !view.owners(vnode).contains(it)
+                && Some(*it) != view.my_index()
+                && self.replicas.lives(view, *it)
+                && self.replicas.can_ask(view, *it)
+        })?;
+        self.replicas.who_reaches(view, &[member], owner).await.ok()?
     }
 
     /// Adds the keys of the owners that a change of members has beside those that are read. A new owner may have copied a value that all
@@ -392,6 +405,17 @@ mod tests {
         let nodes = after_evictions().await;
         let (key, _) = put_value(&nodes[2].replicas().local, "sole");
         nodes[0].unplug(nodes[2].id());
+        assert_eq!(list(&nodes[0]).await, [key]);
+        assert!(nodes.iter().all(|node| node.replicas().local.vnodes.doubts.pending_owners().is_empty()));
+    }
+
+    #[tokio::test]
+    async fn with_two_copies_a_listing_asks_through_a_member_that_is_no_owner() {
+        let nodes = TestNode::cluster(3, 2).await;
+        nodes.iter().for_each(|node| node.replicas().local.store.note_earlier_evictions());
+        let (key, vnode) = put_value(&nodes[1].replicas().local, "sole");
+        assert_eq!(nodes[0].replicas().local.cluster.view().owners(vnode), [0, 1]);
+        nodes[0].unplug(nodes[1].id());
         assert_eq!(list(&nodes[0]).await, [key]);
         assert!(nodes.iter().all(|node| node.replicas().local.vnodes.doubts.pending_owners().is_empty()));
     }

@@ -62,7 +62,8 @@ impl Replicas {
         join_all(Vec::from_iter(each)).await.into_iter().all(|is_kept| is_kept)
     }
 
-    /// The same for one `key` that was missed. A keeper of 0.1.5 gets its name, because it cannot tell keys by their hashes.
+    /// Asks all `keepers` to keep the doubt about one `key` that was missed.
+    /// A keeper of 0.1.5 gets its name, because it cannot tell keys by their hashes.
     #[doc(hidden)]
     pub async fn leave_miss(
         &self,
