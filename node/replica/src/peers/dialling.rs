@@ -95,11 +95,10 @@ impl Peers {
 
     /// Whether the link to `member` was down for long before this node's last pause. That proves nothing after a freeze.
     fn was_absent_before_pause(&self, member: &NodeId) -> bool {
-        self.cores.pauses.recent().first().is_some_and(|(began, ended)| {
-            let [began, ended] = [*began, *ended].map(Duration::from_millis);
-            began - ended < limits::DOWN_AFTER
-                && self.link_for(member, 0).down_for() > began + limits::DOWN_AFTER
-        })
+        let (pauses, long) = (self.cores.pauses.recent(), limits::DOWN_AFTER.as_millis() as u64);
+        let Some(since) = pauses.first().map(|(began, _)| began + long) else { return false };
+        let was_frozen = pauses.iter().any(|(began, ended)| *ended <= since && began - ended >= long);
+        !was_frozen && self.link_for(member, 0).down_for() > Duration::from_millis(since)
     }
 
     /// Whether the machine of `member` has answered the last attempt, and nothing listens there.
@@ -255,7 +254,8 @@ mod tests {
         // After a short pause it still knows that. In a freeze, the member may have returned long ago.
         let (clock, peers) = (Arc::new(ManualClock::new(NOW)), nodes[0].peers());
         peers.cores.pauses.watch(clock.clone());
-        for (pause, is_absent) in [(Duration::from_millis(600), true), (limits::DOWN_AFTER, false)] {
+        let short = Duration::from_millis(600);
+        for (pause, is_absent) in [(short, true), (limits::DOWN_AFTER, false), (short, false)] {
             clock.advance(pause);
             assert_eq!(peers.finds_absent(nodes[1].id()).await, is_absent, "after {pause:?}");
         }

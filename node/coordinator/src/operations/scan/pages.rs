@@ -164,7 +164,7 @@ impl Scanner {
                 let witness =
                     self.replicas.who_reaches(view, &witnesses, *other).await.map_err(|_| unanswered())?;
                 let asked = match witness {
-                    None if witnesses.len() == 1 => self.non_owner_that_reaches(view, vnode, *other).await,
+                    None if all == 2 => self.non_owner_that_reaches(view, vnode, *other).await,
                     witness => witness,
                 };
                 let Some(asked) = asked else { continue };
