@@ -3,7 +3,9 @@
 use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
-    eviction::{doubts::Doubts, evicted_quorums::EvictedQuorums, policy::Spared, roles::Roles},
+    eviction::{
+        absences::Absences, doubts::Doubts, evicted_quorums::EvictedQuorums, policy::Spared, roles::Roles,
+    },
     occupancy::Occupancy,
     regions,
     watermarks::Marks,
@@ -32,6 +34,7 @@ pub(crate) struct Agreement {
     /// The shards whose locks have reached their share.
     shards_full_of_locks: AtomicIsize,
     pub(crate) doubts: Doubts,
+    pub(crate) absences: Absences,
     evicts_shared_keys: AtomicBool,
     /// See [`Store::is_whole`].
     has_gaps: AtomicBool,
@@ -56,6 +59,7 @@ impl Agreement {
             has_backpressure: false.into(),
             shards_full_of_locks,
             doubts,
+            absences: Absences::default(),
             evicts_shared_keys,
             has_gaps,
             had_evicted: false.into(),

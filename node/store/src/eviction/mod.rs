@@ -6,7 +6,9 @@
 //!   `recency` hands that knowledge to a store that is being filled.
 //! - **Other owners:** `roles`, `holders` and `read_reports` tell which copies matter, and `refetch` brings one back. `doubts` hides
 //!   the values that a client may have removed elsewhere. `evicted_quorums` tells when a miss needs another owner.
+//!   `absences` tells which writes another owner may have missed.
 
+pub(crate) mod absences;
 pub(crate) mod bursts;
 pub(crate) mod doubts;
 pub(crate) mod evicted_quorums;

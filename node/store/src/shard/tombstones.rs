@@ -15,7 +15,8 @@
 //! **Cost:** writes above `ONE` can displace values, and be slowed down or refused under every policy.
 //!
 //! Unguarded ones come from plain writes at `ONE` and from sole owners. The oldest goes first, and `markers_dropped` and
-//! `ghosts_dropped` count them.
+//! `ghosts_dropped` count them. One that an owner has missed in an [absence](crate::eviction::absences) becomes guarded instead,
+//! while that displaces no value.
 
 use super::*;
 use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};
@@ -24,6 +25,8 @@ use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, H
 const PASSES: u32 = 2;
 /// The same under pressure.
 const HURRIED_PASSES: u32 = 20;
+/// The part of the room up to which the records of an absence become guarded. The rest is left for deletions.
+const MISSED_UP_TO_PRESSURE: f64 = 0.9;
 
 /// A pass over all tombstones and eviction records in search of what is settled.
 #[derive(Default)]
@@ -138,6 +141,10 @@ impl Shard {
             && let Some(at) = self.entries.last(TOMBSTONES)
         {
             let held = self.entries.fields(at);
+            if self.may_be_missed(&held) && self.guarded_pressure() < MISSED_UP_TO_PRESSURE {
+                self.entries.guard(at);
+                continue;
+            }
             self.agreement.note_drop(&held);
             let is_settled = self.is_settled(&held);
             self.newest_forgotten = self.newest_forgotten.max((!is_settled).then_some(held.tag));
@@ -152,6 +159,12 @@ impl Shard {
             self.remove_for_room(at, &held, self.entries.hash(at));
         }
         self.note_crowding();
+    }
+
+    /// Whether an owner that is [back](crate::eviction::absences) may still lack this version.
+    #[inline]
+    fn may_be_missed(&self, held: &Fields) -> bool {
+        self.agreement.absences.contain(held.tag.millis()) && self.awaits_owners(held.vnode, &held.rank())
     }
 
     #[inline]

@@ -104,6 +104,35 @@ fn what_is_evicted_before_it_settles_leaves_an_eviction_record_that_keeps_older_
 }
 
 #[test]
+fn the_eviction_records_of_an_absence_outlast_later_ones_within_their_room() {
+    for (missed, do_all_fit) in [(50, true), (500, false)] {
+        let store = store(100_000, 0.05);
+        store.seal(HERE, tag(1));
+        let write = |seconds, count| {
+            for n in 0..count {
+                let (key, entry) = (key(&format!("{seconds}:{n}")), value(seconds, None, vec![0; 1_000]));
+                store.put_copy(HERE, &key, &entry, Cause::User, Holders::Several, NOW);
+            }
+        };
+        let known = |seconds, count| {
+            (0..count).filter(|n| peek(&store, &format!("{seconds}:{n}")) != Found::Nothing).count()
+        };
+        store.note_absence(tag(4).millis()..=tag(6).millis());
+        store.note_absence(tag(8).millis()..=tag(9).millis());
+        write(5, missed);
+        write(7, 50);
+        write(10, 1_000);
+        store.check();
+        assert_eq!((known(5, missed) == missed, known(7, 50)), (do_all_fit, 0));
+        assert!(store.pressure() <= 1.0 && !store.is_crowded(), "they displace no value");
+
+        agree(&store, 25);
+        sweep(&store, NOW);
+        assert_eq!(store.stats().ghosts, 0);
+    }
+}
+
+#[test]
 fn what_is_settled_or_was_never_to_be_agreed_on_is_evicted_without_a_trace() {
     let (unsealed, settled) = (store_of(3, 0), store_of(3, 0));
     for store in [&unsealed, &settled] {

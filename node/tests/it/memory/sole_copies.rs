@@ -217,6 +217,26 @@ async fn a_change_holds_although_the_others_have_forgotten_the_versions_of_its_k
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_holds_although_the_others_evict_it_just_after_the_return_of_an_owner_that_missed_it() {
+    let mut cluster = prepare(NEVER);
+    cluster.nodes[2].config.max_memory = 256 << 20;
+    let mut cluster = start(cluster).await;
+    check_each(&cluster, (2, "ONE"), KEYS, "SET sole-replaced# old; SET sole-kept# v", "OK; OK").await;
+    forget_all(&cluster, "first").await;
+    cluster.stop_node(2).await;
+    eventually("it counts as down", async || {
+        (0..2).all(|i| cluster.node(i).local().cluster.view().living().len() == 2)
+    })
+    .await;
+    check_each(&cluster, (0, "ONE"), KEYS, "SET sole-replaced# new", "OK").await;
+    eventually("the hints have expired", async || cluster.info(0).stats().hints == 0).await;
+    restart(&mut cluster, 2).await;
+    forget_all(&cluster, "second").await;
+    assert!(!each(&cluster, (2, "ALL"), KEYS, "GET sole-replaced#").await.contains(&"old".into()));
+    assert_eq!(held(&cluster, 2, "sole-kept"), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_owners_that_have_gone_on_without_each_other_keep_what_both_hold() {
     let mut cluster = TestCluster::prepare(2, |config| (config.vnodes, config.replicas) = (8, 2));
     for i in 0..2 {

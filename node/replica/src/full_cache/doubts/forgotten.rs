@@ -3,6 +3,9 @@
 //! A busy cache evicts a value that was written at ONE, and then drops its eviction record. Hints are bounded too, so nothing may be left
 //! to outrank the older value on the absent owner. Only the home of a vnode judges this, because it keeps new values longest. An owner that
 //! another one reaches is not absent.
+//!
+//! A doubt costs the owner its cold keys, so one that is back gets none. The store keeps the records that it has missed instead, until
+//! anti-entropy has brought them (`node/store/src/eviction/absences.rs`).
 
 use crate::{Replicas, full_cache::homes::home};
 use shoal_membership::ClusterView;
@@ -29,6 +32,11 @@ pub(super) async fn watch(replicas: &Replicas) {
             // Gossip takes seconds to notice a pause, and the member misses the writes of those too.
             let overdue = overdue(replicas, &view, member);
             if !is_absent && overdue < LOOK {
+                if let Some(since) = before.get(node) {
+                    // Its absence may have begun just after the look before.
+                    let began = UnixMillis(since.0.saturating_sub(LOOK.as_millis() as u64));
+                    local.store.note_absence(began..=local.now());
+                }
                 continue;
             }
             let began = UnixMillis(local.now().0.saturating_sub(overdue.as_millis() as u64));
