@@ -13,7 +13,7 @@ use super::{
     vnode_locks::VnodeLocks,
     vnode_of,
 };
-use crate::{CoordinatorError, Hints, pubsub::Bus};
+use crate::{Coordinator, CoordinatorError, Hints, pubsub::Bus};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call, touch};
@@ -30,10 +30,12 @@ use std::{
     task::Waker,
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// The time of an operation that no client waits for.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a node that stops looks whether the owners have answered.
+const LOOK: Duration = Duration::from_millis(5);
 
 /// Leads whatever it is sent. Two leaders of one vnode cost further rounds, never a wrong answer.
 pub(crate) struct Leader {
@@ -71,6 +73,8 @@ pub(crate) struct Inbox {
     pub(super) news: Vec<News>,
     /// A driver runs. It ends when it has been idle for a while.
     pub(super) has_driver: bool,
+    /// Owners owe answers to that driver, perhaps for rounds that have ended.
+    pub(super) is_owed_answers: bool,
     /// That of the driver, unless it has been woken since it last looked.
     pub(super) waker: Option<Waker>,
 }
@@ -282,6 +286,24 @@ impl Leader {
         }
         let time = timeout / limits::SCRIPT_TIME_DIVISOR;
         self.replicas.peers.cores.run_aside(move || work(Some(Allowance::from_now(time)))).await
+    }
+}
+
+impl Coordinator {
+    /// Waits, at most for `timeout`, until the edits that this node has led are on all owners or have become hints. A round ends
+    /// with a quorum, and the other owners would have to wait for anti-entropy.
+    #[doc(hidden)]
+    pub async fn await_rounds(&self, timeout: Duration) {
+        let is_owed_answers = |lane: &CachePadded<Lane>| {
+            let inbox = lane.inbox.lock();
+            inbox.has_driver && inbox.is_owed_answers
+        };
+        let answered = async {
+            while self.leader.lanes.iter().any(is_owed_answers) {
+                sleep(LOOK).await;
+            }
+        };
+        let _ = tokio::time::timeout(timeout, answered).await;
     }
 }
 

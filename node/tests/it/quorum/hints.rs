@@ -3,13 +3,21 @@
 use crate::{
     members::processes::Processes,
     support::{
-        cluster::{TestCluster, at, connect, eventually},
+        cluster::{TestCluster, at, connect, eventually, owners},
         raw::{http_get, metric},
+        relay::{self, Fate},
     },
 };
 use redis::AsyncCommands as _;
 use shoal_proto::types::Consistency;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 use tokio::{net::TcpStream, time::sleep};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,6 +101,33 @@ async fn a_node_that_stops_waits_for_its_writes_to_owners_that_pause() {
         read.arg(Vec::from_iter(0..KEYS)).query_async(&mut connect(second.resp).await).await == Ok(KEYS)
     };
     eventually("the other owners have the writes", has_all).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_stops_brings_its_last_edit_to_the_third_owner() {
+    const VALUE: &[u8] = b"the last edit";
+    let mut cluster = TestCluster::prepare(3, |config| {
+        (config.vnodes, config.settle_step) = (8, Duration::from_secs(3600));
+    });
+    let is_lost = Arc::new(AtomicBool::new(false));
+    let lose_once = is_lost.clone();
+    relay::install(&mut cluster.nodes[2].config, move |_, packet: &[u8]| {
+        let has_edit = packet.windows(VALUE.len()).any(|it| it == VALUE);
+        if has_edit && !lose_once.swap(true, SeqCst) { Fate::Lost } else { Fate::Passed }
+    })
+    .await;
+    for i in 0..3 {
+        cluster.start_node(i).await;
+    }
+    cluster.wait_known().await;
+    let (listen, mut key) = (Vec::from_iter(cluster.nodes.iter().map(|it| it.config.listen)), 0);
+    while owners(&listen, &key.to_string()).await[0] != 0 {
+        key += 1;
+    }
+    let _: u64 = cluster.connect(0).await.append(key, VALUE).await.unwrap();
+    cluster.stop_node(0).await;
+    eventually("the third owner has the edit", async || cluster.held(2).into_values().eq([VALUE])).await;
+    assert!(is_lost.load(SeqCst));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

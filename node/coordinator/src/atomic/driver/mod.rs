@@ -156,6 +156,7 @@ impl Driver {
             || !inbox.news.is_empty()
             || !self.ended.is_empty()
             || self.searches.has_news();
+        inbox.is_owed_answers = !self.courier.is_idle();
         inbox.waker = Some(context.waker().clone());
         drop(inbox);
         if has_work || self.courier.poll(context) || timer.poll(context).is_ready() {
