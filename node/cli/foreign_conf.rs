@@ -43,7 +43,7 @@ pub(crate) fn listen(name: &str, addresses: impl Iterator<Item = Option<SocketAd
     let addresses = Vec::from_iter(addresses);
     let chosen = addresses.iter().flatten().min_by_key(|it| it.ip().is_loopback());
     let line = setting(name, chosen.map(SocketAddr::to_string));
-    match chosen.is_some() && addresses.len() > 1 {
+    match chosen.is_some() && addresses.iter().any(|it| it.as_ref() != chosen) {
         true => format!("{line} # a node listens on only one of these addresses"),
         false => line,
     }

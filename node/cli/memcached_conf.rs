@@ -31,7 +31,8 @@ const NAMES: &[(&str, &str)] = &[
 
 /// `None` unless most lines are options, as in the file of Debian's package.
 pub(crate) fn translate(text: &str) -> Option<Vec<Line>> {
-    let options = Vec::from_iter(numbered(text).map(|(number, line)| (number, option(line))));
+    let options = numbered(text).flat_map(|(number, line)| split(line).map(move |it| (number, option(it))));
+    let options = Vec::from_iter(options);
     let last = |wanted| options.iter().rfind(|(_, (name, _))| *name == wanted).map(|(_, (_, value))| *value);
     // memcached listens on the addresses of all these lines.
     let hosts =
@@ -49,9 +50,16 @@ pub(crate) fn translate(text: &str) -> Option<Vec<Line>> {
     })
 }
 
-/// The letter of the line's option, and its value. The name is empty if the line has none.
+/// The options of a line without its comment. Debian's script passes each line to a shell, so one may have several.
+fn split(line: &str) -> impl Iterator<Item = &str> {
+    let line = line.split('#').next().unwrap_or(line);
+    let is_start = move |at: &usize| line.starts_with('-') && line[..*at].ends_with([' ', '\t']);
+    let ends = line.match_indices('-').map(|(at, _)| at).filter(is_start).chain([line.len()]);
+    ends.scan(0, move |start, end| Some(line[std::mem::replace(start, end)..end].trim_end()))
+}
+
+/// The letter of an option, and its value. The name is empty if `line` is no option.
 fn option(line: &str) -> (&str, &str) {
-    let line = line.split('#').next().unwrap_or(line).trim_end();
     let (word, value) = line.split_once([' ', '\t', '=']).unwrap_or((line, ""));
     match NAMES.iter().find(|(_, long)| *long == word) {
         Some((letter, _)) => (letter, value.trim()),
@@ -115,6 +123,15 @@ mod tests {
                 (9, "-m", "set max_memory; Shoal cannot take this value"),
             ]
         );
+    }
+
+    #[test]
+    fn each_option_of_a_line_is_answered() {
+        let lines = translate("-d\t-m 512  --conn-limit=2048 -l ::1 -l ::1 # not -M\nhunter2 -x").unwrap();
+        let named = Vec::from_iter(lines.iter().map(|it| (it.line, &*it.directive)));
+        assert_eq!(named, [(1, "-d"), (1, "-m"), (1, "-c"), (1, "-l"), (1, "-l"), (2, "")]);
+        assert_eq!(lines[1].shoal, r#"max_memory = "512MiB""#);
+        assert_eq!(lines[3].shoal, r#"memcached = "[::1]:11211""#);
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub(crate) fn translate(text: &str) -> Option<Vec<Line>> {
     let last = |wanted| lines.iter().rfind(|(_, name, _)| name == wanted).map(|(_, _, value)| *value);
     let port = last("port").unwrap_or("6379");
     let port = last("tls-port").filter(|_| port == "0").unwrap_or(port);
-    let hosts = last("bind").unwrap_or("*").split_whitespace();
+    let hosts = last("bind").unwrap_or("*").split_whitespace().take_while(|it| !it.starts_with('#'));
     let resp = foreign_conf::listen("resp", hosts.map(|host| address(host, port)));
     let (mut translated, mut known, mut assignments) = (Vec::new(), 0, 0);
     for (line, name, value) in lines {
@@ -99,7 +99,9 @@ fn counterpart(name: &str, value: &str, resp: &str) -> Option<String> {
     let seconds = || value.parse::<u32>().ok().map(|seconds| format!("{seconds}s"));
     let (setting, text) = match (name, &Vec::from_iter(lower.split_whitespace())[..]) {
         ("save", []) | ("appendonly" | "cluster-enabled", ["no"]) => return Some("none needed".into()),
-        ("maxmemory", ["0"]) => return Some("set max_memory: a node always has a limit".into()),
+        ("maxmemory", _) if size(&lower) == Some(ByteSize(0)) => {
+            return Some("set max_memory: a node always has a limit".into());
+        }
         ("bind" | "port", _) => return Some(resp.into()),
         ("maxmemory", _) => return Some(foreign_conf::max_memory(size(&lower))),
         ("maxmemory-clients", _) => ("client_memory", size(&lower).map(|it| it.to_string())),
@@ -173,6 +175,7 @@ mod tests {
                 r#"resp = "10.0.0.1:7000" # a node listens on only one of these addresses"#,
             ),
             ("bind ::1", r#"resp = "[::1]:6379""#),
+            ("bind ::1 # or 10.0.0.1", r#"resp = "[::1]:6379""#),
             ("MAXMEMORY\t2GB", r#"max_memory = "2GiB""#),
             ("maxmemory 102400k", r#"max_memory = "100000KiB""#),
             ("maxmemory 1024k", r#"max_memory = "16MiB" # a node needs at least this much"#),
@@ -188,6 +191,14 @@ mod tests {
             std::fs::write(&file, shoal).unwrap();
             let flags = Flags { config: Some(file.path().into()), ..Flags::default() };
             assert!(Layers::read(&flags, &Default::default()).unwrap().settings().is_ok(), "{shoal}");
+        }
+    }
+
+    #[test]
+    fn no_limit_of_memory_is_not_taken_for_a_small_one() {
+        for zero in ["0", "0mb", "0k"] {
+            let advice = &translate(&format!("maxmemory {zero}")).unwrap()[0].shoal;
+            assert_eq!(advice, "set max_memory: a node always has a limit");
         }
     }
 
