@@ -130,6 +130,8 @@ pub(super) struct Shard {
     newest_dropped_record: Option<Tag>,
     /// See [`Store::newest_forgotten`](crate::Store::newest_forgotten).
     pub(super) newest_forgotten: Option<Tag>,
+    /// The records of absences that have gone round again, less those that dropped records have made up for.
+    gone_round: u64,
     evicted_in_doubt: u64,
     pass: Pass,
     /// Guarded tombstones exceed their room.
@@ -187,6 +189,7 @@ impl Shard {
             eviction_records: Sum::default(),
             newest_dropped_record: None,
             newest_forgotten: None,
+            gone_round: 0,
             evicted_in_doubt: 0,
             pass: Pass::default(),
             is_crowded: false,

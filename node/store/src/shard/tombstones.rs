@@ -15,8 +15,8 @@
 //! **Cost:** writes above `ONE` can displace values, and be slowed down or refused under every policy.
 //!
 //! Unguarded ones come from plain writes at `ONE` and from sole owners. The oldest goes first, and `markers_dropped` and
-//! `ghosts_dropped` count them. One that an owner has missed in an [absence](crate::eviction::absences) becomes guarded instead,
-//! while that displaces no value.
+//! `ghosts_dropped` count them. One that an owner has missed in an [absence](crate::eviction::absences) goes round
+//! again instead.
 
 use super::*;
 use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};
@@ -25,8 +25,8 @@ use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, H
 const PASSES: u32 = 2;
 /// The same under pressure.
 const HURRIED_PASSES: u32 = 20;
-/// The part of the room up to which the records of an absence become guarded. The rest is left for deletions.
-const MISSED_UP_TO_PRESSURE: f64 = 0.9;
+/// So many records of an absence may go round again for each record that is dropped. That bounds the work, and their part of the room.
+const KEPT_PER_DROPPED: u64 = 3;
 
 /// A pass over all tombstones and eviction records in search of what is settled.
 #[derive(Default)]
@@ -141,10 +141,12 @@ impl Shard {
             && let Some(at) = self.entries.last(TOMBSTONES)
         {
             let held = self.entries.fields(at);
-            if self.may_be_missed(&held) && self.guarded_pressure() < MISSED_UP_TO_PRESSURE {
-                self.entries.guard(at);
+            if self.may_go_round(&held) {
+                self.gone_round += 1;
+                self.entries.move_first(at, TOMBSTONES);
                 continue;
             }
+            self.gone_round = self.gone_round.saturating_sub(KEPT_PER_DROPPED);
             self.agreement.note_drop(&held);
             let is_settled = self.is_settled(&held);
             self.newest_forgotten = self.newest_forgotten.max((!is_settled).then_some(held.tag));
@@ -161,10 +163,13 @@ impl Shard {
         self.note_crowding();
     }
 
-    /// Whether an owner that is [back](crate::eviction::absences) may still lack this version.
+    /// Whether an owner that is [back](crate::eviction::absences) may still lack this version, and there is room to keep its record.
     #[inline]
-    fn may_be_missed(&self, held: &Fields) -> bool {
-        self.agreement.absences.contain(held.tag.millis()) && self.awaits_owners(held.vnode, &held.rank())
+    fn may_go_round(&self, held: &Fields) -> bool {
+        self.agreement.absences.keep(held.tag.millis())
+            && self.awaits_owners(held.vnode, &held.rank())
+            && self.gone_round
+                < self.entries.sum(TOMBSTONES).count * KEPT_PER_DROPPED / (KEPT_PER_DROPPED + 1)
     }
 
     #[inline]

@@ -124,11 +124,12 @@ fn the_eviction_records_of_an_absence_outlast_later_ones_within_their_room() {
         write(10, 1_000);
         store.check();
         assert_eq!((known(5, missed) == missed, known(7, 50)), (do_all_fit, 0));
-        assert!(store.pressure() <= 1.0 && !store.is_crowded(), "they displace no value");
+        assert!(store.pressure() <= 1.0 && store.guarded_pressure() == 0.0, "they displace no value");
 
-        agree(&store, 25);
-        sweep(&store, NOW);
-        assert_eq!(store.stats().ghosts, 0);
+        store.set_open_absence(true);
+        let room = (store.stats().entries + store.stats().ghosts) as usize;
+        write(11, room);
+        assert_eq!(known(11, room), room, "the next absence has all of the room");
     }
 }
 

@@ -8,7 +8,7 @@
 //! anti-entropy has brought them (`node/store/src/eviction/absences.rs`).
 
 use crate::{Replicas, full_cache::homes::home};
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, view::MemberView};
 use shoal_peer::message::{Doubt, TagRange};
 use shoal_proto::types::{NodeId, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -27,6 +27,7 @@ pub(super) async fn watch(replicas: &Replicas) {
     local.time.wait_trusted().await;
     loop {
         let (view, before) = (local.cluster.view(), std::mem::take(&mut silent_since));
+        let mut absent = Vec::new();
         for (member, node) in (0..).zip(view.members().iter().map(|it| &it.node_id)) {
             let is_absent = !replicas.lives(&view, member) || !replicas.can_ask(&view, member);
             // Gossip takes seconds to notice a pause, and the member misses the writes of those too.
@@ -42,9 +43,13 @@ pub(super) async fn watch(replicas: &Replicas) {
             let began = UnixMillis(local.now().0.saturating_sub(overdue.as_millis() as u64));
             let since = before.get(node).copied().unwrap_or(began);
             silent_since.insert(node.clone(), since);
-            if is_absent {
-                doubt_if_forgotten(replicas, &view, member, since).await;
-            }
+            absent.extend(is_absent.then_some((member, since)));
+        }
+        // A member that is left behind loses its cold keys anyway.
+        let is_awaited = |it: &MemberView| !it.left_behind && silent_since.contains_key(&it.node_id);
+        local.store.set_open_absence(view.members().iter().any(is_awaited));
+        for (member, since) in absent {
+            doubt_if_forgotten(replicas, &view, member, since).await;
         }
         replicas.peers.cores.ticks.next(LOOK).await;
     }
