@@ -326,7 +326,10 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
             // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
-            if matches!(cause, Cause::Hint | Cause::Repair) {
+            // An edit that creates a key has the watermark itself as its tag, and nothing above that is dropped yet.
+            if matches!(cause, Cause::Hint | Cause::Repair)
+                && self.agreement.marks.of(place.vnode).confirmed > Some(entry.rank().tag)
+            {
                 return PutOutcome::Unchanged { was_live };
             }
         }

@@ -9,7 +9,8 @@ use crate::{
     },
 };
 use redis::AsyncCommands as _;
-use shoal_proto::types::Consistency;
+use shoal_node::store::Watermarks;
+use shoal_proto::types::{Consistency, Vnode};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -108,6 +109,8 @@ async fn a_leader_that_stops_brings_its_last_edit_to_the_third_owner() {
     const VALUE: &[u8] = b"the last edit";
     let mut cluster = TestCluster::prepare(3, |config| {
         (config.vnodes, config.settle_step) = (8, Duration::from_secs(3600));
+        // The stop has to outlast the silence after which the link is opened again.
+        config.request_timeout = Duration::from_secs(20);
     });
     let is_lost = Arc::new(AtomicBool::new(false));
     let lose_once = is_lost.clone();
@@ -120,6 +123,12 @@ async fn a_leader_that_stops_brings_its_last_edit_to_the_third_owner() {
         cluster.start_node(i).await;
     }
     cluster.wait_known().await;
+    // The edit that creates a key takes its tag from what the owners have settled.
+    let settled = cluster.node(0).local().store.last_closed(cluster.node(0).local().now()).unwrap();
+    let watermarks = Watermarks { settled: Some(settled), ..Watermarks::default() };
+    for local in (0..3).map(|i| cluster.node(i).local()) {
+        (0..8).for_each(|vnode| local.store.adopt(Vnode(vnode), watermarks));
+    }
     let (listen, mut key) = (Vec::from_iter(cluster.nodes.iter().map(|it| it.config.listen)), 0);
     while owners(&listen, &key.to_string()).await[0] != 0 {
         key += 1;
