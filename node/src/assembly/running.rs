@@ -2,7 +2,7 @@
 
 use super::{NodeError, core::Core};
 use crate::info::NodeFacts;
-use futures::future::{join, join_all};
+use futures::future::{OptionFuture, join, join_all};
 use shoal_membership::{
     env::SnapshotFile,
     gossip::{Gossip, GossipEvent},
@@ -243,11 +243,9 @@ impl RunningNode {
         let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();
 
         // Those that fail become hints.
-        if let Some(answered) = self.core.coordinator.await_writes() {
-            answered.await;
-        }
-        let writes = self.core.replicas.peers.await_unshared_writes(limits::DRAIN);
-        join(writes, self.core.coordinator.await_rounds(limits::DRAIN)).await;
+        join(OptionFuture::from(self.core.coordinator.await_writes()), self.core.coordinator.await_rounds())
+            .await;
+        self.core.replicas.peers.await_unshared_writes(limits::DRAIN).await;
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.
         self.core.shutdown.cancel();

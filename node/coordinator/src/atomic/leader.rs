@@ -13,7 +13,7 @@ use super::{
     vnode_locks::VnodeLocks,
     vnode_of,
 };
-use crate::{Coordinator, CoordinatorError, Hints, pubsub::Bus};
+use crate::{Coordinator, CoordinatorError, Hints, RequestOptions, pubsub::Bus};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call, touch};
@@ -290,10 +290,12 @@ impl Leader {
 }
 
 impl Coordinator {
-    /// Waits, at most for `timeout`, until the edits that this node has led are on all owners or have become hints. A round ends
-    /// with a quorum, and the other owners would have to wait for anti-entropy.
+    /// Waits until the edits that this node has led are on all owners or have become hints. A round ends with a quorum, and the
+    /// other owners would have to wait for anti-entropy.
+    ///
+    /// It waits only for a quarter of a request's timeout. While another owner hangs, there is no quorum until this node is back.
     #[doc(hidden)]
-    pub async fn await_rounds(&self, timeout: Duration) {
+    pub async fn await_rounds(&self) {
         let is_owed_answers = |lane: &CachePadded<Lane>| {
             let inbox = lane.inbox.lock();
             inbox.has_driver && inbox.is_owed_answers
@@ -303,6 +305,7 @@ impl Coordinator {
                 sleep(LOOK).await;
             }
         };
+        let timeout = (self.timeout(&RequestOptions::default()) / 4).min(limits::DRAIN);
         let _ = tokio::time::timeout(timeout, answered).await;
     }
 }
