@@ -326,10 +326,8 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
             // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
-            // An edit that creates a key has the watermark itself as its tag, and nothing above that is dropped yet.
-            if matches!(cause, Cause::Hint | Cause::Repair)
-                && self.agreement.marks.of(place.vnode).confirmed > Some(entry.rank().tag)
-            {
+            // So an edit that has created its key waits for anti-entropy. Its hint might also come without that of a later deletion.
+            if matches!(cause, Cause::Hint | Cause::Repair) {
                 return PutOutcome::Unchanged { was_live };
             }
         }

@@ -262,8 +262,9 @@ impl Courier {
                 Ok(RoundAnswer::Refused(Refusal::LacksBase)) => {
                     self.leader.lane(whole.vnode).inbox.lock().queue.note_lagging(whole.vnode, *owner);
                 }
-                // The later round, of this leader or another, may not have the same keys.
-                Ok(RoundAnswer::Refused(Refusal::Outbid(_))) => {}
+                // What goes apart is overtaken by the leader's next round.
+                Ok(RoundAnswer::Refused(Refusal::Outbid(promised)))
+                    if promised.tag.writer() == whole.ballot.tag.writer() => {}
                 Err(_)
                 | Ok(RoundAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
                 Ok(_) => return,

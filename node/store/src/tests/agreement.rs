@@ -69,23 +69,6 @@ fn nothing_installs_where_this_owner_has_confirmed_but_what_a_rebuild_pulls() {
 }
 
 #[test]
-fn a_copy_of_an_edit_creates_its_key_unless_a_newer_tombstone_may_be_dropped() {
-    for cause in [Cause::Hint, Cause::Repair] {
-        let store = store(AMPLE, 0.1);
-        agree(&store, 20);
-        let floor = store.watermarks(HERE).confirmed.unwrap();
-        let edit = Entry::edit(floor, tag(50), Some((Value::new("v").unwrap(), None)));
-        assert_eq!(outcome(&store, "a", edit.clone(), cause), PutOutcome::Stored { was_live: false });
-
-        put(&store, "b", Entry::tombstone(tag(25)), Cause::User);
-        agree(&store, 40);
-        sweep(&store, NOW);
-        assert_eq!(peek(&store, "b"), Found::Nothing);
-        assert_eq!(outcome(&store, "b", edit, cause), PutOutcome::Unchanged { was_live: false });
-    }
-}
-
-#[test]
 fn a_change_of_expiry_counts_at_its_own_change_tag_however_old_the_value_is() {
     let store = store(AMPLE, 0.1);
     put(&store, "a", small(5), Cause::User);

@@ -9,8 +9,7 @@ use crate::{
     },
 };
 use redis::AsyncCommands as _;
-use shoal_node::store::Watermarks;
-use shoal_proto::types::{Consistency, Vnode};
+use shoal_proto::types::Consistency;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -123,17 +122,13 @@ async fn a_leader_that_stops_brings_its_last_edit_to_the_third_owner() {
         cluster.start_node(i).await;
     }
     cluster.wait_known().await;
-    // The edit that creates a key takes its tag from what the owners have settled.
-    let settled = cluster.node(0).local().store.last_closed(cluster.node(0).local().now()).unwrap();
-    let watermarks = Watermarks { settled: Some(settled), ..Watermarks::default() };
-    for local in (0..3).map(|i| cluster.node(i).local()) {
-        (0..8).for_each(|vnode| local.store.adopt(Vnode(vnode), watermarks));
-    }
     let (listen, mut key) = (Vec::from_iter(cluster.nodes.iter().map(|it| it.config.listen)), 0);
     while owners(&listen, &key.to_string()).await[0] != 0 {
         key += 1;
     }
-    let _: u64 = cluster.connect(0).await.append(key, VALUE).await.unwrap();
+    let mut client = cluster.connect(0).await;
+    at(Consistency::All, "SET").arg(key).arg("").exec_async(&mut client).await.unwrap();
+    let _: u64 = client.append(key, VALUE).await.unwrap();
     cluster.stop_node(0).await;
     eventually("the third owner has the edit", async || cluster.held(2).into_values().eq([VALUE])).await;
     assert!(is_lost.load(SeqCst));
