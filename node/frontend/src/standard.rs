@@ -58,9 +58,9 @@ pub fn mount(
 
 fn reflection() -> Builder<'static> {
     Builder::configure()
-        .register_encoded_file_descriptor_set(DESCRIPTORS_WITH_PATHS)
-        // A symbol leads to the last file that has it. A program that has loaded a file by its released name must get that one again.
         .register_encoded_file_descriptor_set(DESCRIPTORS)
+        // A symbol leads to the last file that has it. Bare names are found only by who asks for them.
+        .register_encoded_file_descriptor_set(DESCRIPTORS_WITH_PATHS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .with_service_name(KV)
         .with_service_name(ATOMIC)

@@ -234,7 +234,6 @@ async fn reflection_tells_the_services_of_clients_and_their_messages() {
         ask(MessageRequest::ListServices(String::new())),
         ask(MessageRequest::FileContainingSymbol("shoal.kv.v1.Kv".into())),
         ask(MessageRequest::FileByFilename("kv.proto".into())),
-        ask(MessageRequest::FileByFilename("shoal/kv/v1/kv.proto".into())),
     ]);
     let mut answers = reflection.server_reflection_info(requests).await.unwrap().into_inner();
     let Some(MessageResponse::ListServicesResponse(list)) =
@@ -248,7 +247,7 @@ async fn reflection_tells_the_services_of_clients_and_their_messages() {
         assert!(names.contains(name), "{name} is not in {names:?}");
     }
     assert!(!names.contains("shoal.replica.v1.Replica"), "{names:?}");
-    for path in ["kv.proto", "kv.proto", "shoal/kv/v1/kv.proto"] {
+    for path in ["shoal/kv/v1/kv.proto", "kv.proto"] {
         let Some(MessageResponse::FileDescriptorResponse(files)) =
             answers.next().await.unwrap().unwrap().message_response
         else {
