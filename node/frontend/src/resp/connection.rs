@@ -194,6 +194,8 @@ struct Connection<'a> {
     follower: Follower,
     /// It is to see the requests of this turn.
     checks_slots: bool,
+    /// It has asked who owns which slots. Only the first such request may have to wait.
+    has_asked_for_map: bool,
     /// Present once commands are measured.
     meter: Option<Box<Meter<'a>>>,
     /// Bytes that came and went since others had their turn. Commands and slow programs count as bytes, too.
@@ -242,6 +244,7 @@ impl<'a> Connection<'a> {
             watch: Watch::default(),
             follower: Follower::default(),
             checks_slots: false,
+            has_asked_for_map: false,
             meter: None,
             work: 0,
             is_backup: false,

@@ -9,6 +9,7 @@ mod confirmation;
 mod follower;
 mod map;
 mod router;
+mod start;
 mod watch;
 
 pub(super) use follower::{Follower, Keyed};

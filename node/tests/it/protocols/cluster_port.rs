@@ -31,6 +31,15 @@ fn keys_of(cluster: &TestCluster, node: usize) -> impl Iterator<Item = String> +
     })
 }
 
+/// The subcommands of `CLUSTER` that tell the map.
+const MAPS: [&str; 3] = ["SLOTS", "SHARDS", "NODES"];
+
+async fn map(asked: SocketAddr, subcommand: &str) -> String {
+    let mut client = Raw::connect(asked).await;
+    client.send(format!("CLUSTER {subcommand}\r\nQUIT\r\n").as_bytes()).await;
+    client.rest().await
+}
+
 fn moved(key: &str, to: SocketAddr) -> String {
     format!("-MOVED {} {to}", ring::slot(key.as_bytes()))
 }
@@ -81,15 +90,41 @@ async fn each_port_names_the_ports_of_its_own_kind() {
     for (asked, named) in
         [(addresses[0], addresses), (cluster.resp(0), [0, 1, 2].map(|node| cluster.resp(node)))]
     {
-        for subcommand in ["SLOTS", "SHARDS", "NODES"] {
-            let mut client = Raw::connect(asked).await;
-            client.send(format!("CLUSTER {subcommand}\r\nQUIT\r\n").as_bytes()).await;
-            let answer = client.rest().await;
+        for subcommand in MAPS {
+            let answer = map(asked, subcommand).await;
             let names = |it: &SocketAddr| {
                 ["\r\n", "@"].iter().any(|end| answer.contains(&format!(":{}{end}", it.port())))
             };
             assert!(named.iter().all(names), "{subcommand}: {answer}");
         }
+    }
+}
+
+/// The other nodes tell clients of the restart, so that many ask just then. Those that send only pipelines may never ask again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_just_restarted_does_not_claim_all_slots() {
+    let (mut cluster, addresses) = start().await;
+    for asked in [addresses[0], cluster.resp(0)] {
+        let before = map(asked, "SLOTS").await;
+        cluster.stop_node(0).await;
+        cluster.start_node(0).await;
+        let after = map(asked, "SLOTS").await;
+        // On a busy machine, the node may give up waiting for the others.
+        let has_given_up = cluster.info(0).stats().uptime_ms >= 1_000;
+        assert!(after == before || has_given_up, "{after}");
+        eventually("the map is as before", async || map(asked, "SLOTS").await == before).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_restarts_beside_a_dead_member_tells_its_map_all_the_same() {
+    let (mut cluster, addresses) = start().await;
+    cluster.kill_node(2).await;
+    cluster.stop_node(0).await;
+    cluster.start_node(0).await;
+    for subcommand in MAPS {
+        let answer = map(addresses[0], subcommand).await;
+        assert!(answer.contains(&format!(":{}", addresses[0].port())), "{subcommand}: {answer}");
     }
 }
 

@@ -47,10 +47,16 @@ pub(super) fn slot(argument: &[u8]) -> Result<u16, CommandError> {
     slot.ok_or(CommandError::NotOffered("Invalid slot"))
 }
 
+/// Whether the answer to `request` tells who owns which slots.
+pub(in crate::resp) fn asks_for_map(request: &Request) -> bool {
+    request.command().is_some_and(|row| row.head == "CLUSTER")
+        && matches!(request.subcommand(), "SLOTS" | "SHARDS" | "NODES")
+}
+
 /// `CLUSTER subcommand`
 pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let (info, mode, writer) = (&*context.frontend.info, context.session.mode, &mut context.writer);
-    if matches!(request.subcommand(), "SLOTS" | "SHARDS" | "NODES") {
+    if asks_for_map(request) {
         context.frontend.redirects.asks(&context.session.peer);
     }
     // Libraries give each node one role, and scan only primaries.
@@ -301,7 +307,7 @@ pub(in crate::resp) fn told_me(info: &dyn ClusterInfo, mode: Mode) -> NodeAddres
     NodeAddress { port: port.unwrap_or(me.port), ..me }
 }
 
-fn live_nodes(info: &dyn ClusterInfo) -> BTreeSet<NodeId> {
+pub(in crate::resp) fn live_nodes(info: &dyn ClusterInfo) -> BTreeSet<NodeId> {
     living(info.status().nodes, info.links())
 }
 

@@ -33,7 +33,7 @@ mod transaction;
 pub(super) use admission::charge;
 pub(super) use atomic::{program_of, query};
 pub(super) use client::checked as checked_name;
-pub(super) use cluster::{told_me, told_ranges};
+pub(super) use cluster::{asks_for_map, live_nodes, told_me, told_ranges};
 pub(super) use error::CommandError;
 pub(super) use handlers::{AsyncHandler, Caller};
 pub(super) use hello::{Greeting, write_hello};

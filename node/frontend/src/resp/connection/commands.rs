@@ -171,7 +171,13 @@ impl Connection<'_> {
                 }
                 Prepared::Plan(plan) if may_defer(&self.session, &self.pipeline, &plan) => self.defer(plan),
                 Prepared::Plan(plan) if self.may_read_in_order(&plan) => self.pipeline.read_in_order(plan),
-                prepared if self.pipeline.is_empty() => self.answer(prepared),
+                prepared if self.pipeline.is_empty() => match self.delay_of_map(&prepared) {
+                    Some(delay) => {
+                        self.pipeline.wait_until(delay);
+                        self.waiting = Some(prepared);
+                    }
+                    None => self.answer(prepared),
+                },
                 prepared => {
                     self.waiting = Some(prepared);
                     break Turn::Wait;

@@ -2,7 +2,7 @@
 
 use super::Connection;
 use crate::resp::{
-    command::{CommandError, Prepared},
+    command::{CommandError, Prepared, asks_for_map},
     redirects::Keyed,
     session::{Mode, Replies},
     transaction::Phase,
@@ -13,11 +13,21 @@ use crate::resp::{
     },
 };
 use bytes::Buf as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use shoal_commands::table::Command;
 use shoal_proto::types::UnixMillis;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-impl Connection<'_> {
+impl<'a> Connection<'a> {
+    /// What a request must wait for if it asks a node that has just started who owns which slots.
+    pub(super) fn delay_of_map(&mut self, prepared: &Prepared) -> Option<BoxFuture<'a, ()>> {
+        let asks = matches!(prepared, Prepared::Local(_, request) if asks_for_map(request));
+        if !asks || std::mem::replace(&mut self.has_asked_for_map, true) {
+            return None;
+        }
+        Some(self.frontend.meeting_members()?.boxed())
+    }
+
     /// Begins a turn. Returns whether it has answered the first request.
     #[inline]
     pub(super) fn begin_redirects(&mut self, now: UnixMillis) -> bool {
