@@ -116,10 +116,13 @@ impl RespFrontend {
     }
 
     fn announce_moves(&self, mode: Mode, before: &Map, after: &Map) {
-        let moves = before.moves_to(after);
-        if !moves.is_empty() && self.failover.as_ref().is_some_and(|it| !it.is_stopping()) {
+        let (moves, generations) = (before.moves_to(after), after.generations());
+        // A quick restart may fall between two looks. Clients that lost their connection have then been told a map without that node.
+        let is_news = !moves.is_empty() || generations != before.generations();
+        if is_news && self.failover.as_ref().is_some_and(|it| !it.is_stopping()) {
+            let now = self.backend.now();
             let have_slots = after.nodes.iter().filter(|it| it.slots > 0).map(|it| &*it.address).collect();
-            self.clients.notify(maintenance::migrated(&moves, &have_slots, mode, self.backend.now()));
+            self.clients.notify(maintenance::migrated(&moves, &have_slots, generations, mode, now));
         }
     }
 }

@@ -109,16 +109,20 @@ fn takes_migrated(session: &Session, mode: Mode) -> bool {
 /// Makes `SMIGRATED id [[from to slots] ...]` for each client that takes it on the port with this `mode`.
 ///
 /// redis-py closes its connections to each `from`, so its subscribers there lose messages. It reloads its whole map at any push.
-/// So its list leaves out the nodes that still `have_slots`, and may be empty.
+/// So its list leaves out the nodes that still `have_slots`, and may be empty. Other libraries get no push without `moves`.
+///
+/// The nodes' `generations` tell one restart from the next, whose moves may be the same.
 pub(in crate::resp) fn migrated(
     moves: &BTreeMap<[&str; 2], String>,
     have_slots: &BTreeSet<&str>,
+    generations: u64,
     mode: Mode,
     now: UnixMillis,
 ) -> impl Fn(&Session) -> Option<Bytes> + use<> {
     let mut entries = Vec::from_iter(moves.iter().map(|([from, to], slots)| [*from, *to, slots]));
     // Clients act once on each id, so all nodes give a change the same one. JavaScript has 53 bits for it.
-    let id = xxh3_64_with_seed(entries.as_flattened().concat().as_bytes(), now.0 / SAME_CHANGE_MILLIS) >> 11;
+    let change = format!("{generations} {}", entries.as_flattened().concat());
+    let id = xxh3_64_with_seed(change.as_bytes(), now.0 / SAME_CHANGE_MILLIS) >> 11;
     let list = |entries: &[[&str; 3]]| {
         push("SMIGRATED", 2, |writer| {
             writer.integer(id as i64);
@@ -129,11 +133,11 @@ pub(in crate::resp) fn migrated(
             }
         })
     };
-    let whole = list(&entries);
+    let whole = (!entries.is_empty()).then(|| list(&entries));
     entries.retain(|[from, ..]| !have_slots.contains(from));
     let for_redis_py = list(&entries);
     move |session| {
-        let push = if is_redis_py(session) { &for_redis_py } else { &whole };
+        let push = if is_redis_py(session) { &for_redis_py } else { whole.as_ref()? };
         takes_migrated(session, mode).then(|| push.clone())
     }
 }
@@ -201,6 +205,19 @@ mod tests {
         };
         let sessions = [of("8.1.0"), of("7.0.1"), Session { subscriptions: Some([1, 0, 0]), ..of("8.1.0") }];
         assert_eq!(sessions.map(|it| takes_migrated(&it, Mode::Cluster)), [true, false, false]);
+    }
+
+    #[test]
+    fn each_restart_without_moves_is_a_new_push_for_redis_py_alone() {
+        let session = Session::new(1, "10.1.0.1:5".into(), "node:7379".into(), UnixMillis(1), None);
+        let push = |library: &'static str, generations| {
+            let push_for =
+                migrated(&BTreeMap::new(), &BTreeSet::new(), generations, Mode::Cluster, UnixMillis(5));
+            push_for(&Session { library: library.into(), ..session.clone() })
+        };
+        assert!(push("redis-py", 3).unwrap().ends_with(b"*0\r\n"));
+        assert_ne!(push("redis-py", 3), push("redis-py", 4));
+        assert_eq!(push("go-redis", 3), None);
     }
 
     #[test]

@@ -6,10 +6,7 @@ use crate::resp::{
 };
 use shoal_node_base::admin::{ClusterInfo, NodeAddress};
 use shoal_proto::types::NodeId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
-};
+use std::{collections::BTreeMap, fmt::Write as _};
 
 pub(super) const SLOTS: usize = 16_384;
 
@@ -36,6 +33,8 @@ pub(super) struct First {
     pub(super) slots: usize,
     /// It has rebuilt its vnodes.
     pub(super) is_ready: bool,
+    /// It grows with each of its starts.
+    pub(super) generation: u64,
 }
 
 impl Map {
@@ -44,13 +43,13 @@ impl Map {
         let status = info.status();
         let members = || status.nodes.iter().filter(|node| node.member);
         let is_of_minority = 2 * members().filter(|node| node.live).count() < members().count();
-        let ready: BTreeSet<NodeId> =
-            status.nodes.into_iter().filter(|node| node.info.ready).map(|node| node.info.node_id).collect();
+        let infos = BTreeMap::from_iter(status.nodes.iter().map(|node| (&node.info.node_id, &node.info)));
         let first = |it: &NodeAddress| First {
             node: it.node_id.clone(),
             address: format!("{}:{}", it.host, it.port),
             slots: 0,
-            is_ready: ready.contains(&it.node_id),
+            is_ready: infos.get(&it.node_id).is_some_and(|info| info.ready),
+            generation: infos.get(&it.node_id).map_or(0, |info| info.generation),
         };
         let mut nodes = vec![first(&told_me(info, mode))];
         let mut places = vec![0; SLOTS];
@@ -80,6 +79,12 @@ impl Map {
     /// Whether all that come first are ready for what they would be asked.
     pub(super) fn is_ready(&self) -> bool {
         self.nodes.iter().all(|first| first.is_ready || first.slots == 0)
+    }
+
+    /// Changes when a node with slots restarts. All nodes agree on it.
+    pub(super) fn generations(&self) -> u64 {
+        let with_slots = self.nodes.iter().filter(|first| first.slots > 0);
+        with_slots.fold(0, |sum, first| sum.wrapping_add(first.generation))
     }
 
     /// Whether each node of `other` is in this map, too.

@@ -11,6 +11,7 @@ pub(super) fn map(nodes: usize) -> Map {
         address: format!("host:{number}"),
         slots: (0..SLOTS).filter(|slot| place(*slot) == number).count(),
         is_ready: true,
+        generation: 1,
     };
     Map {
         nodes: (0..nodes).map(first).collect(),
