@@ -54,9 +54,12 @@ impl RespFrontend {
         let (roster, began, now) = (failover.roster(), Instant::now(), self.backend.now());
         let port = |session: &Session| self.port(session.mode);
         // A cluster client would take the moved connection for one to this node, and its scans would miss this node's keys.
+        let would_be_misled = |session: &Session| {
+            is_cluster_client(self, session)
+                || (maintenance::takes_push_for_reply(session) && self.redirects.has_asked(&session.peer))
+        };
         let told = self.clients.notify(|session| {
-            maintenance::moving(session, port(session), &roster, now)
-                .filter(|_| !is_cluster_client(self, session))
+            maintenance::moving(session, port(session), &roster, now).filter(|_| !would_be_misled(session))
         });
         if failover.config.sentinel.is_some() {
             // The other sentinels learn it from the reply to their next heartbeat.

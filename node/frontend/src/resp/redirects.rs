@@ -167,7 +167,7 @@ impl Redirects {
         askers.insert(host(peer).to_owned());
     }
 
-    fn has_asked(&self, peer: &str) -> bool {
+    pub(super) fn has_asked(&self, peer: &str) -> bool {
         self.askers.lock().contains(host(peer))
     }
 

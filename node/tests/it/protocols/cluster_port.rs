@@ -147,6 +147,8 @@ async fn every_connection_hears_of_a_death() {
     let mut client = Raw::connect(addresses[0]).await;
     assert_eq!(pipeline(&mut client, &["HLEN KEY"], &key).await, [":0"]);
     let mut notified = Raw::connect(addresses[0]).await;
+    let names = ["CLIENT SETINFO LIB-NAME go-redis", "CLIENT SETINFO LIB-VER 9.22.0"];
+    assert_eq!(pipeline(&mut notified, &names, "").await, ["+OK"; 2]);
     notified.send(b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON\r\n").await;
     notified.until("+OK").await;
 
@@ -165,8 +167,9 @@ async fn redis_py_is_told_of_no_move_from_a_node_that_stays() {
     let (mut cluster, addresses) = start().await;
     redirected(&cluster, addresses, "GET KEY").await;
     let mut client = Raw::connect(addresses[0]).await;
-    client.send(b"HELLO 3\r\nCLIENT SETINFO LIB-NAME redis-py\r\nCLIENT MAINT_NOTIFICATIONS ON\r\n").await;
-    client.until("+OK").await;
+    let names = ["CLIENT SETINFO LIB-NAME redis-py", "CLIENT SETINFO LIB-VER 8.2.0"];
+    assert_eq!(pipeline(&mut client, &names, "").await, ["+OK"; 2]);
+    client.send(b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON\r\n").await;
     client.until("+OK").await;
     cluster.kill_node(2).await;
     client.until(&addresses[2].to_string()).await;

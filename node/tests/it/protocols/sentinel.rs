@@ -269,12 +269,19 @@ async fn without_settings_a_stop_pushes_moving_and_a_last_survivor_fails_only_th
     let mut routing = Raw::connect(addresses[0].resp).await;
     routing.send(b"HELLO 3 SETNAME cluster_client\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip\r\n").await;
     routing.until("+OK").await;
+    let mut old = Raw::connect(addresses[0].resp).await;
+    old.send(
+        b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip\r\nCLUSTER SLOTS\r\n",
+    )
+    .await;
+    old.send(b"CLIENT SETINFO LIB-NAME go-redis\r\nCLIENT SETINFO LIB-VER 9.21.0\r\nPING\r\n").await;
+    old.until("+PONG").await;
     nodes.running[0].signal("TERM");
     let pushed = asking.rest().await;
     let lines: Vec<&str> = pushed.lines().skip_while(|line| *line != "MOVING").collect();
     let ["MOVING", _, ":15", _, target] = lines[..] else { panic!("{pushed}") };
     assert!(addresses[1..].iter().any(|listen| listen.resp.to_string() == target), "{target}");
-    assert_eq!([silent.rest().await, routing.rest().await], ["", ""]);
+    assert_eq!([silent.rest().await, routing.rest().await, old.rest().await], [""; 3]);
     assert!(nodes.running[0].ended().await.success());
 
     nodes.running[1].kill();

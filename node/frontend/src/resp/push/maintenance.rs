@@ -97,13 +97,35 @@ fn is_redis_py(session: &Session) -> bool {
     session.library.starts_with(b"redis-py")
 }
 
-/// Whether the client may be told of slots that have moved on the port with this `mode`. A library that does not know the push
-/// would show it to a subscriber as a message. redis-py 7 does so even if it subscribes later.
+fn is_go_redis(session: &Session) -> bool {
+    session.library.starts_with(b"go-redis")
+}
+
+/// Whether its library is older than this major and minor version, or has named none.
+fn is_older(session: &Session, than: [u32; 2]) -> bool {
+    let version = str::from_utf8(&session.library_version).unwrap_or_default();
+    version.split('.').map_while(|part| part.parse::<u32>().ok()).lt(than)
+}
+
+/// Whether its library, in cluster mode, takes a push amid a pipeline for a reply. Each later command then gets the wrong one.
+pub(in crate::resp) fn takes_push_for_reply(session: &Session) -> bool {
+    is_go_redis(session) && is_older(session, [9, 22])
+}
+
+/// Whether the client may be told of slots that have moved on the port with this `mode`.
+///
+/// Asking for notifications does not show that a library can handle this one, so only those get it that are known to.
 fn takes_migrated(session: &Session, mode: Mode) -> bool {
-    let is_misled = is_redis_py(session) && session.library_version.starts_with(b"7.");
-    // node-redis reloads its map at any `MOVED`, and fails if it handles the push meanwhile.
-    let reloads = mode == Mode::ClusterOnly && is_node_redis(session);
-    session.mode == mode && session.subscriptions.is_none() && !session.monitors && !is_misled && !reloads
+    let handles_it = if is_redis_py(session) {
+        // Before, it may show the push to a later subscriber. Threads that handle it may also wait for each other for ever.
+        !is_older(session, [8, 2])
+    } else if is_node_redis(session) {
+        // It reloads its map at any `MOVED`, and fails if it handles the push meanwhile.
+        mode != Mode::ClusterOnly
+    } else {
+        is_go_redis(session) && !takes_push_for_reply(session)
+    };
+    handles_it && session.mode == mode && session.subscriptions.is_none() && !session.monitors
 }
 
 /// Makes `SMIGRATED id [[from to slots] ...]` for each client that takes it on the port with this `mode`.
@@ -196,15 +218,25 @@ mod tests {
     }
 
     #[test]
-    fn moves_are_pushed_to_nobody_who_could_take_them_for_a_message() {
+    fn moves_are_pushed_only_to_clients_that_are_known_to_handle_them() {
         let session = Session::new(1, "10.1.0.1:5".into(), "node:7379".into(), UnixMillis(1), None);
-        let of = |version: &'static str| Session {
-            library: "redis-py".into(),
-            library_version: version.into(),
-            ..session.clone()
-        };
-        let sessions = [of("8.1.0"), of("7.0.1"), Session { subscriptions: Some([1, 0, 0]), ..of("8.1.0") }];
-        assert_eq!(sessions.map(|it| takes_migrated(&it, Mode::Cluster)), [true, false, false]);
+        for (library, version, is_told) in [
+            ("redis-py", "7.0.1", false),
+            ("redis-py", "8.1.0", false),
+            ("redis-py", "8.2.0", true),
+            ("go-redis(,go1.26)", "9.21.0", false),
+            ("go-redis(,go1.26)", "9.3.0", false),
+            ("go-redis(,go1.26)", "", false),
+            ("go-redis(,go1.26)", "9.22.0", true),
+            ("go-redis(,go1.26)", "10.0.0-beta.1", true),
+            ("node-redis", "6.3.0", true),
+            ("", "", false),
+        ] {
+            let session =
+                Session { library: library.into(), library_version: version.into(), ..session.clone() };
+            assert_eq!(takes_migrated(&session, Mode::Cluster), is_told, "{library} {version}");
+            assert!(!takes_migrated(&Session { subscriptions: Some([1, 0, 0]), ..session }, Mode::Cluster));
+        }
     }
 
     #[test]
@@ -213,7 +245,11 @@ mod tests {
         let push = |library: &'static str, generations| {
             let push_for =
                 migrated(&BTreeMap::new(), &BTreeSet::new(), generations, Mode::Cluster, UnixMillis(5));
-            push_for(&Session { library: library.into(), ..session.clone() })
+            push_for(&Session {
+                library: library.into(),
+                library_version: "9.22.0".into(),
+                ..session.clone()
+            })
         };
         assert!(push("redis-py", 3).unwrap().ends_with(b"*0\r\n"));
         assert_ne!(push("redis-py", 3), push("redis-py", 4));
